@@ -25,6 +25,8 @@ pub fn daily_job(dir: &Path) -> BackupJobSpec {
         host: None,
         selection: None,
         retention: BackupRetention {
+            last: None,
+            hourly: None,
             daily: 7,
             weekly: 0,
             monthly: 0,

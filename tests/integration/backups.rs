@@ -77,6 +77,8 @@ pub fn daily_backup_config(dir: &Path, key: &RecoveryKey) -> BackupConfig {
         daily: 7,
         weekly: 0,
         monthly: 0,
+        last: None,
+        hourly: None,
         recovery_key: key.public.clone(),
         only: None,
     }

@@ -56,6 +56,9 @@ pub async fn set(
 }
 
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Reply<BackupStatus> {
+    let spared = Box::pin(api.backups.ensure_hosts_can_spare(id)).await;
+    spared.map_err(|error| error.to_api())?;
+
     run(&api, move |backups| backups.delete_remote_target(id)).await?;
     Ok(Json(api.backups.status().await))
 }
@@ -108,6 +111,8 @@ pub async fn set_offsite_copy(
     let jobs = api.backups.status().await.jobs.unwrap_or_default();
     let job = jobs.into_iter().find(|status| status.job.id == id);
     let copy = changes.apply_to(job.and_then(|status| Some(status.offsite?.copy)))?;
+    let applied = Box::pin(api.backups.ensure_hosts_apply(copy.retention)).await;
+    applied.map_err(|error| error.to_api())?;
 
     run(&api, move |backups| backups.set_offsite_copy(id, Some(copy))).await?;
     Ok(Json(api.backups.status().await))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, BackupConfig, BackupInfo, BackupLocation, BackupStatus, DesktopTemplates, ErrorCode,
-    RecoveryKey, RestoreOptions, strict,
+    RecoveryKey, RestoreOptions, StartBackup, Task, strict,
 };
 use axum::Json;
 use axum::extract::State;
@@ -13,8 +13,9 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::changes::Changes;
 use super::error::ErrorResponse;
-use super::extract::{JsonBody, RawBody};
+use super::extract::{JsonBody, PathId, RawBody};
 use crate::backup::{self, BackupError};
+use crate::state::tasks::requester;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::spawn::SpawnBoxed as _;
 
@@ -59,6 +60,23 @@ pub async fn run(State(api): State<ApiState>) -> Result<(StatusCode, Json<Backup
         .await
         .map_err(|error| error_response(&error))?;
     Ok((StatusCode::ACCEPTED, Json(api.backups.status().await)))
+}
+
+pub async fn start(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<StartBackup>,
+) -> Result<(StatusCode, Json<Task>), ErrorResponse> {
+    // A client that disconnects must not leave a repository half initialized.
+    let backups = Arc::clone(&api.backups);
+    let start = async move { backups.start_backup(id, request).await };
+    let result = api
+        .tasks
+        .spawn_boxed(requester::scope(requester::current(), start))
+        .await;
+
+    let task = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
+    Ok((StatusCode::ACCEPTED, Json(task)))
 }
 
 pub async fn retry_backups(

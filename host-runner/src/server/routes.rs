@@ -283,6 +283,7 @@ pub fn for_administrators() -> Vec<Route> {
         ENABLE_BACKUPS => backups::enable,
         DISABLE_BACKUPS => backups::disable,
         RUN_BACKUPS => backups::run,
+        START_BACKUP => backups::start,
         RETRY_BACKUPS => backups::retry_backups,
         CHECK_BACKUPS => backups::check,
         REMOVE_DAMAGED_BACKUPS => backups::remove_damaged,

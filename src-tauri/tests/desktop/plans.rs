@@ -68,6 +68,8 @@ fn job_with_target(agent: Uuid) -> api::BackupJobSet {
             host: None,
             selection: None,
             retention: api::BackupRetention {
+                last: None,
+                hourly: None,
                 daily: 7,
                 weekly: 0,
                 monthly: 0,

@@ -309,6 +309,18 @@ async fn service_keeps_tls_through_a_rollback_and_stacks_are_listed_at_once() {
     fs::write(format!("{dir}/shop.toml"), TEMPLATE).unwrap();
     atlas.succeed(&format!("stack apply {dir}/shop.toml"));
     assert_eq!(atlas.column("stack list", "/name"), ["shop-first", "shop-db"]);
+
+    let (without_db, _) = TEMPLATE.rsplit_once("[[roles]]").unwrap();
+    fs::write(format!("{dir}/shop.toml"), without_db).unwrap();
+    atlas.fail(
+        &format!("stack apply {dir}/shop.toml"),
+        USAGE,
+        "add --yes to delete the roles",
+    );
+    assert_eq!(atlas.column("stack list", "/name"), ["shop-first", "shop-db"]);
+    atlas.succeed(&format!("stack apply {dir}/shop.toml --yes"));
+    assert_eq!(atlas.column("stack list", "/name"), ["shop-first"]);
+
     atlas.succeed("stack delete shop");
     assert!(atlas.succeed("stack list").starts_with("no stacks"));
 }
@@ -324,13 +336,8 @@ async fn failed_restore_is_retried_and_damaged_backups_are_removed() {
     let (web, dir) = (create_idle_instance(&host), host.netns.dir().display());
     let set = |name: &str, target: &str| format!("backup job set {name} --instance web --to {dir}/{target}");
     host.succeed(&set("nightly", "old"));
-    host.succeed(&set("weekly", "old"));
-    succeed_with_notice(
-        &host,
-        &set("nightly", "new"),
-        "job weekly also has the new target",
-    );
-    host.succeed("backup job run nightly --timeout 120");
+    host.succeed(&format!("{} --hourly 24", set("nightly", "new")));
+    succeed_with_notice(&host, "backup run web --timeout 120", "backed up web");
     host.succeed("instance edit web --grow-disk 0=12");
     let disk_sizes = || host.column("instance list", "/spec/disks/0/size_mib");
 

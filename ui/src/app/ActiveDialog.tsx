@@ -187,6 +187,7 @@ function DialogOfKind() {
       return <RemoveHostDialog id={dialog.host} />;
     case 'remove_unlisted_host':
       return <RemoveUnlistedHostDialog host={dialog.host} />;
+    case 'back_up':
     case 'backup_job':
     case 'delete_backup_job':
     case 'backup_files':

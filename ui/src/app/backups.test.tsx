@@ -583,12 +583,33 @@ it('pauses a job, and asks before deleting it', async () => {
   await waitFor(() => expect(screen.queryByRole('row', { name: /^Nightly/ })).toBeNull());
 });
 
-it('warns about a second target on a host, and keeps the job form open if the target is refused', async () => {
+it('backs up one instance now, to the target that the user chooses', async () => {
+  const { user, platform } = await openPage('backed_up');
+  await user.click(screen.getByRole('button', { name: 'New backup job' }));
+  await user.clear(await screen.findByLabelText('Folder'));
+  await user.type(screen.getByLabelText('Folder'), '/mnt/usb');
+  await user.selectOptions(screen.getByRole('combobox', { name: 'Retention' }), 'Custom');
+  await user.type(screen.getByLabelText('Hourly'), '48');
+  await user.click(screen.getByRole('button', { name: 'Create job' }));
+  await screen.findByRole('button', { name: 'More actions for job Nightly' });
+
+  await user.click(within(rowOf('By instance', 'mail')).getByRole('link'));
+  await user.click(await screen.findByRole('button', { name: 'Back up now…' }));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backup target' }), '/mnt/usb');
+  await user.click(screen.getByRole('button', { name: 'Back up now' }));
+
+  await screen.findByText('The backup of mail has started.');
+  expect(actionsSent(platform)).toMatchObject([
+    { action: { kind: 'save_job', spec: { retention: { hourly: 48, daily: 7 } } } },
+    { action: { kind: 'back_up_instance', target: { folder: '/mnt/usb' } } },
+  ]);
+});
+
+it('keeps the job form open if the target is refused', async () => {
   const { user } = await openPage('backed_up');
   await user.click(screen.getByRole('button', { name: 'New backup job' }));
   await user.clear(await screen.findByLabelText('Folder'));
   await user.type(screen.getByLabelText('Folder'), '/nowhere');
-  expect(screen.getByText(/This job fails on atlas while another job there uses \/mnt\/nas/)).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Create job' }));
   await screen.findByText(/There is no folder \/nowhere/);
   expect(screen.getByText(/^\w+ refused the job$/)).toBeVisible();

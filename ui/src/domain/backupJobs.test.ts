@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import type { BackupRun, BackupRunResult } from '../api/generated/contract';
-import { findConflictingTarget, mergeRuns, resultStateOf, type PoolJob } from './backupJobs';
+import { mergeRuns, resultStateOf } from './backupJobs';
 
 const succeeded = (name: string): BackupRunResult => ({ instance: name, name, added_mib: 1, finished_at: '2026-03-02T02:05:00Z' });
 const failed = (name: string): BackupRunResult => ({ ...succeeded(name), problem: { code: 'backup_failed', message: 'the share is gone', details: {} } });
@@ -35,15 +35,4 @@ it('neither hides the failure of an instance that migrated, nor counts it as add
     ['web', false, 'the share is gone'],
     ['new', true, undefined],
   ]);
-});
-
-it('reports a conflict of targets only if another job uses the host’s target', () => {
-  const opened = { folder: '/mnt/nas' };
-  const current = { folder: 'target:bucket' };
-  const status = { instances: [], target: current };
-  expect(findConflictingTarget(status, opened, opened, [])).toBeUndefined();
-
-  const other = { job: { spec: { target: current } } } as PoolJob;
-  expect(findConflictingTarget(status, opened, opened, [other])).toBe(current);
-  expect(findConflictingTarget(status, opened, current, [other])).toBeUndefined();
 });

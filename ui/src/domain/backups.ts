@@ -1,16 +1,29 @@
 // Backup schedules, retention and targets, and grouping of backups by instance.
 
-import type { ApiError, ErrorCode, BackupInfo, BackupDestination, BackupRetention, BackupSelection, BackupStatus, PoolHost } from '../api/generated/contract';
+import type {
+  ApiError,
+  ErrorCode,
+  BackupInfo,
+  BackupDestination,
+  BackupRetention,
+  BackupSelection,
+  BackupStatus,
+  PoolHost,
+  RepositoryStatus,
+} from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { createAgentNamer } from './agentNames';
 import type { BackupReports } from './backupCoverage';
 import { findRemoteTarget, isRemoteFolder } from './backupTargets';
 import type { Pool } from './pool';
 
-/** The number of daily, weekly and monthly backups that each preset retains. */
+export const RETENTION_COUNTS = ['last', 'hourly', 'daily', 'weekly', 'monthly'] as const;
+
+/** The number of backups that each preset retains. */
 export const RETENTION_PRESETS = {
   week: { daily: 7, weekly: 0, monthly: 0 },
   months: { daily: 7, weekly: 8, monthly: 0 },
+  hours: { hourly: 24, daily: 7, weekly: 8, monthly: 0 },
   year: { daily: 7, weekly: 8, monthly: 12 },
 } as const satisfies Readonly<Record<string, BackupRetention>>;
 
@@ -19,18 +32,21 @@ export type RetentionPreset = keyof typeof RETENTION_PRESETS;
 /** Returns the preset that matches these counts, or undefined for custom retention. */
 export function matchRetentionPreset(retention: BackupRetention): RetentionPreset | undefined {
   const names = Object.keys(RETENTION_PRESETS) as RetentionPreset[];
-  return names.find((name) => {
-    const { daily, weekly, monthly } = RETENTION_PRESETS[name];
-    return retention.daily === daily && retention.weekly === weekly && retention.monthly === monthly;
-  });
+  const isSame = (preset: BackupRetention) => RETENTION_COUNTS.every((count) => (retention[count] ?? 0) === (preset[count] ?? 0));
+  return names.find((name) => isSame(RETENTION_PRESETS[name]));
+}
+
+/** Returns the request that turns `stored` into `wanted`. An omitted count would stay, and a 0.4.0 agent refuses a needless one. */
+export function replaceRetention(stored: BackupRetention, { last = 0, hourly = 0, ...others }: BackupRetention): BackupRetention {
+  return { ...others, ...((last > 0 || stored.last !== undefined) && { last }), ...((hourly > 0 || stored.hourly !== undefined) && { hourly }) };
 }
 
 /** Formats retention counts, such as "7 daily · 8 weekly". */
 export function formatRetention(retention: BackupRetention, i18n: Pick<I18n, 't'>): string {
-  const periods = (['daily', 'weekly', 'monthly'] as const).filter((period) => retention[period] > 0);
+  const periods = RETENTION_COUNTS.filter((period) => (retention[period] ?? 0) > 0);
   return periods.length === 0
     ? i18n.t('backups.retention.latest')
-    : periods.map((period) => i18n.t(`backups.retention.${period}`, { number: retention[period] })).join(' · ');
+    : periods.map((period) => i18n.t(`backups.retention.${period}`, { number: retention[period] ?? 0 })).join(' · ');
 }
 
 /** When the next job that a host knows of is due, in Unix milliseconds. */
@@ -39,7 +55,19 @@ export function nextBackupDueMs({ jobs = [] }: BackupStatus): number | undefined
   return dueTimes.length === 0 ? undefined : Math.min(...dueTimes);
 }
 
-/** Where a host writes its backups. */
+/** A host's repositories. A 0.4.0 agent reports its only one in other members. */
+export function listRepositories(status: BackupStatus | undefined): readonly Pick<RepositoryStatus, 'target' | 'is_on_own_disk' | 'check'>[] {
+  if (status?.repositories) return status.repositories;
+  return status?.target ? [{ target: status.target, is_on_own_disk: status.is_on_own_disk === true, check: status.check ?? { is_running: false } }] : [];
+}
+
+/** Whether all of an instance's backups share a disk with it. */
+export function isOnlyOnOwnDisk(status: BackupStatus | undefined, instance: string): boolean {
+  const holding = status?.repositories?.filter((repository) => instance in repository.last_backups) ?? [];
+  return holding.length > 0 ? holding.every((repository) => repository.is_on_own_disk) : status?.is_on_own_disk === true;
+}
+
+/** The first target that a host backs up to. */
 export function backupTargetOf(status: BackupStatus | undefined): BackupDestination | undefined {
   return status?.target;
 }

@@ -64,6 +64,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   machine_known: ['name'],
   another_agent: [],
   storage_lost: ['storage'],
+  restore_incomplete: [],
   storage_unfit: ['path'],
   ceph_failed: [],
   mount_failed: ['source'],
@@ -102,6 +103,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
  */
 const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'address_taken',
+  'backup',
   'broken',
   'disk_failed',
   'disk_has_data',
@@ -112,6 +114,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'evacuation_incomplete',
   'guarded',
   'has_images',
+  'has_scripts',
   'image',
   'outdated_agent',
   'power.quorum',
@@ -119,8 +122,8 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'power.unprepared',
   'power.updating',
   'power.clock',
-  'recycle_bin',
   'replica_is_last_copy',
+  'retention',
   'rollback',
   'in_other_pool',
   'key_not_kept',

@@ -153,6 +153,8 @@ export type OpenDialog =
   | { readonly kind: 'manual_failover'; readonly host: string }
   /** Upload a file to an instance. */
   | { readonly kind: 'send_file'; readonly id: string }
+  /** Back up one instance now. */
+  | { readonly kind: 'back_up'; readonly id: string }
   /** Create a backup job, or edit `job`. */
   | { readonly kind: 'backup_job'; readonly job?: BackupJob }
   /** Delete a backup job by way of `host`. */

@@ -1,6 +1,6 @@
-//! Backup jobs on one host: catching up, retention, and target conflicts.
+//! Backup jobs on one host: catching up, retention, and several targets.
 
-use api::{BackupJobSet, BackupRun};
+use api::{BackupJobSet, BackupRun, RestorePointList, RetentionReason};
 
 use super::*;
 
@@ -44,7 +44,7 @@ fn start_time(hours: i64) -> String {
 }
 
 #[tokio::test]
-async fn job_with_another_target_fails_until_the_job_of_the_host_is_deleted() {
+async fn each_job_backs_up_to_its_own_target() {
     let host = BackupHost::start().await;
     let info: HostInfo = host.agent.get("/v1/host").await;
     assert!(host.wait_for_runs(info.id, 1).await[0].results[0].has_succeeded());
@@ -52,31 +52,61 @@ async fn job_with_another_target_fails_until_the_job_of_the_host_is_deleted() {
     let (id, other_target) = (Uuid::now_v7(), tempfile::tempdir().unwrap());
     let mut job = host.overdue_job(id, &start_time(2));
     job["spec"]["target"]["folder"] = json!(other_target.path());
+    job["spec"]["retention"] = json!({"last": 3, "daily": 0, "weekly": 0, "monthly": 0});
     host.merge_job(&job).await;
-    let problem = host
-        .wait_for_runs(id, 1)
-        .await
-        .remove(0)
-        .results
-        .remove(0)
-        .problem;
-    assert!(problem.unwrap().message.contains("a host has one backup target"));
+    assert!(host.wait_for_runs(id, 1).await[0].results[0].has_succeeded());
 
-    host.agent
-        .call(Method::DELETE, "/v1/backups", "")
-        .await
-        .expect::<BackupStatus>(StatusCode::OK);
-    let has_succeeded = |status: &BackupStatus| {
-        let mut runs = status
-            .jobs
+    // Each repository has a backup and is checked.
+    let folders = |status: &BackupStatus| -> Vec<PathBuf> {
+        let filled = status
+            .repositories
             .iter()
-            .flatten()
-            .filter_map(|job| job.last_run.as_ref());
-        runs.any(|run| run.results[0].has_succeeded())
+            .filter(|own| own.last_backups.contains_key(&host.instance));
+        filled.map(|own| PathBuf::from(&own.target.folder)).collect()
     };
-    let status = host.wait_for_status("the run has succeeded", has_succeeded).await;
-    assert_eq!(Path::new(&status.target.unwrap().folder), other_target.path());
+    host.wait_for_status("both targets have a backup", |status| {
+        folders(status) == [host.target.path(), other_target.path()]
+    })
+    .await;
+    assert_eq!(host.run_check().await, None);
+    assert_eq!(host.list_backups().await.len(), 2);
+
+    // Two jobs select the instance, so a request has to choose.
+    let back_up = format!("instances/{}", host.instance);
+    for body in [json!({}), json!({"target": {"folder": "/of/no/job"}})] {
+        let response = host.post(&back_up, body).await;
+        response.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
+    }
+
+    let response = host.agent.call(Method::DELETE, "/v1/backups", "").await;
+    let status: BackupStatus = response.expect(StatusCode::OK);
+    assert_eq!(folders(&status), [other_target.path()]);
     assert_eq!(host.list_backups().await.len(), 1);
+
+    // An instance that no job selects goes to the only target.
+    job["spec"]["selection"] = json!({"instances": [], "groups": ["others"]});
+    job["changed_at"] = json!(jiff::Timestamp::now());
+    host.merge_job(&job).await;
+    let started: api::Task = host.post(&back_up, json!({})).await.expect(StatusCode::ACCEPTED);
+    let ended = eventually("the backup has ended", BOOT_TIMEOUT, async || {
+        let task: api::Task = host.agent.get(&format!("/v1/tasks/{}", started.id)).await;
+        (task.state != api::TaskState::Running).then_some(task)
+    })
+    .await;
+    assert_eq!(ended.state, api::TaskState::Succeeded, "{ended:?}");
+
+    let list: RestorePointList = host.agent.get("/v1/restore-points").await;
+    let points = list
+        .points
+        .iter()
+        .map(|point| (Path::new(&point.target.folder), point.retention));
+    assert_eq!(
+        points.take(2).collect::<Vec<_>>(),
+        [
+            (other_target.path(), RetentionReason::Newest),
+            (other_target.path(), RetentionReason::Retained)
+        ]
+    );
 
     let path = format!("/v1/backup-jobs/{id}");
     host.agent
@@ -151,6 +181,37 @@ async fn manual_run_that_was_requested_under_a_slow_clock_is_made() {
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn new_target_of_a_job_moves_no_other_job_and_its_backup_restores() {
+        let host = BackupHost::start().await;
+        let (moved, staying) = (Uuid::now_v7(), Uuid::now_v7());
+        let mut job = host.overdue_job(staying, &start_time(2));
+        job["spec"]["name"] = json!("Paused");
+        job["spec"]["is_paused"] = json!(true);
+        host.merge_job(&job).await;
+        let mut job = host.overdue_job(moved, &start_time(2));
+        host.merge_job(&job).await;
+        assert!(host.wait_for_runs(moved, 1).await[0].results[0].has_succeeded());
+
+        let new_target = tempfile::tempdir().unwrap();
+        job["spec"]["target"]["folder"] = json!(new_target.path());
+        let body = json!({"spec": job["spec"], "recovery_key": job["recovery_key"]}).to_string();
+        let response = host
+            .agent
+            .call(Method::PUT, &format!("/v1/backup-jobs/{moved}"), body)
+            .await;
+        let jobs = response.expect::<BackupStatus>(StatusCode::OK).jobs.unwrap();
+        let other = jobs.iter().find(|status| status.job.id == staying).unwrap();
+        assert_eq!(Path::new(&other.job.spec.target.folder), host.target.path());
+
+        host.wait_for_status("the new target has a backup", |status| {
+            let second = status.repositories.get(1);
+            second.is_some_and(|second| !second.last_backups.is_empty())
+        })
+        .await;
+        host.assert_restores_data().await;
+    }
 
     #[tokio::test]
     async fn retention_of_a_job_prunes_only_its_own_scheduled_backups() {

@@ -1,4 +1,5 @@
 import type { OpenDialog } from '../../session/view';
+import { BackUpDialog } from './BackUpDialog';
 import { DeleteJobDialog } from './DeleteJobDialog';
 import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
@@ -18,6 +19,7 @@ type BackupDialog = Extract<
   OpenDialog,
   {
     kind:
+      | 'back_up'
       | 'backup_job'
       | 'delete_backup_job'
       | 'backup_target'
@@ -41,6 +43,8 @@ type BackupDialog = Extract<
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
   switch (dialog.kind) {
+    case 'back_up':
+      return <BackUpDialog key={dialog.id} id={dialog.id} />;
     case 'backup_job':
       return <JobDialog key={dialog.job?.id} job={dialog.job} />;
     case 'delete_backup_job':

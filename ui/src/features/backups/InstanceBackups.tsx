@@ -1,9 +1,9 @@
 import type { Instance, PoolHost } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { backupCoverageOf, type BackupCoverage, type BackupReports } from '../../domain/backupCoverage';
-import { jobCovers, listPoolJobs } from '../../domain/backupJobs';
-import { backupTargetOf, chooseRestoreHost, formatBackupTarget, formatRetention } from '../../domain/backups';
-import { createHostNamer } from '../../domain/displayNames';
+import { jobCovers, listJobTargets, listPoolJobs } from '../../domain/backupJobs';
+import { chooseRestoreHost, formatBackupTarget, formatRetention, isOnlyOnOwnDisk } from '../../domain/backups';
+import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatAge, formatMib } from '../../domain/format';
 import { formatSchedule } from '../../i18n/schedule';
 import { useI18n } from '../../i18n/useI18n';
@@ -62,8 +62,13 @@ function UnreachableHost({ coverage: { host, instance }, reports }: { coverage: 
   const hosts = session.pool((state) => state.pool.hosts);
   const namer = createHostNamer(i18n);
   const restoreHost = chooseRestoreHost(hosts.values());
-  // A host does not know the name of another host's instance until it is restored, so any restore may be this one.
-  const restoringHost = [...hosts.values()].find(({ id }) => reports.get(id)?.status?.work?.is_restore);
+  // A host does not know the name of another host's instance until it is restored, so any restore may be this one,
+  // except that of an instance that it already has.
+  const instances = session.pool((state) => state.pool.instances);
+  const restoringHost = [...hosts.values()].find(({ id }) => {
+    const work = reports.get(id)?.status?.work;
+    return work?.is_restore && !instances.get(id)?.some(({ spec, restoring }) => restoring && spec.name === work.name);
+  });
   const action = restoringHost ? (
     <Progress
       text={i18n.t('backups.unreachable.work', { host: namer.within(restoringHost) })}
@@ -96,9 +101,9 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
   const { openDialog } = session.view.getState();
   const { host, instance, record, state, error } = coverage;
   const status = reports.get(host.id)?.status;
-  const target = state === 'unprotected' ? undefined : backupTargetOf(status);
   const jobs = status?.jobs ? listPoolJobs(reports).filter(({ job }) => jobCovers(job.spec, host, instance)) : [];
   const [firstJob] = jobs;
+  const targets = state === 'unprotected' ? [] : listJobTargets(jobs).map((target) => formatBackupTarget(pool, reports, target, i18n));
   return (
     <Card padded title={i18n.t('backups.status')} actions={<Link to={{ page: 'backups' }}>{i18n.t('backups.all')}</Link>}>
       <Facts>
@@ -123,13 +128,16 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
             {spec.is_paused ? i18n.t('backup_jobs.paused') : formatSchedule(spec.schedule, i18n)}
           </Fact>
         ))}
-        {target && <Fact name={i18n.t('backups.column.target')}>{formatBackupTarget(pool, reports, target, i18n)}</Fact>}
+        {targets.length > 0 && <Fact name={i18n.t('backups.column.target')}>{formatNameList(targets, i18n)}</Fact>}
       </Facts>
       <ErrorNotice error={error} />
       {state === 'unprotected' && <p>{i18n.t('backups.excluded')}</p>}
-      {target && status?.is_on_own_disk && <Notice tone="warn">{i18n.t('backups.own_disk')}</Notice>}
+      {targets.length > 0 && isOnlyOnOwnDisk(status, instance.id) && <Notice tone="warn">{i18n.t('backups.own_disk')}</Notice>}
       {status && !status.settings_problem && (
         <Actions>
+          <Button small onClick={() => openDialog({ kind: 'back_up', id: instance.id })}>
+            {i18n.t('backups.now')}
+          </Button>
           {jobs.map(({ job }) => (
             <RunBackupButton key={job.id} hostId={host.id} job={job} label={i18n.t('backup_jobs.run.named', { name: job.spec.name })} />
           ))}
@@ -142,7 +150,7 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
           )}
         </Actions>
       )}
-      {target && <p className={styles.note}>{i18n.t('backups.unflushed')}</p>}
+      {targets.length > 0 && <p className={styles.note}>{i18n.t('backups.unflushed')}</p>}
     </Card>
   );
 }

@@ -1,8 +1,8 @@
-import type { BackupProgress, BackupStatus, PoolHost } from '../../api/generated/contract';
+import type { BackupDestination, BackupProgress, BackupStatus, PoolHost } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { summarizeBackups, type BackupCoverage, type BackupReport, type BackupReports, type BackupSummary } from '../../domain/backupCoverage';
-import { backupTargetOf, chooseRestoreHost, formatBackupTarget, listBackupHosts } from '../../domain/backups';
+import { backupTargetOf, chooseRestoreHost, formatBackupTarget, listBackupHosts, listRepositories } from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatAge } from '../../domain/format';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -20,22 +20,23 @@ interface HostRow {
   readonly host: PoolHost;
   readonly report: BackupReport | undefined;
   readonly summary: BackupSummary;
+  /** Undefined in the only row of a host without a repository. */
+  readonly repository: { readonly target: BackupDestination; readonly check: BackupStatus['check'] } | undefined;
 }
 
-/** Each host's backup repository: its target, what is being written to it, and its last check. */
+/** Each host's backup repositories, with their targets and last checks, and what the host is writing. */
 export function RepositoryTable({ coverage, reports }: { coverage: readonly BackupCoverage[]; reports: BackupReports }) {
   const i18n = useI18n();
   const pool = useSession().pool((state) => state.pool);
   const namer = createHostNamer(i18n);
-  const rows = listBackupHosts(pool.hosts.values()).map((host) => ({
-    host,
-    report: reports.get(host.id),
-    summary: summarizeBackups(coverage.filter((entry) => entry.host.id === host.id)),
-  }));
-  const renderTarget = ({ report }: HostRow) => {
-    const target = backupTargetOf(report?.status);
-    return target && <TruncatedText text={formatBackupTarget(pool, reports, target, i18n)} />;
-  };
+  const rows = listBackupHosts(pool.hosts.values()).flatMap((host): HostRow[] => {
+    const report = reports.get(host.id);
+    const summary = summarizeBackups(coverage.filter((entry) => entry.host.id === host.id));
+    const [first, ...others] = listRepositories(report?.status);
+    return [first, ...others].map((repository) => ({ host, report, summary, repository }));
+  });
+  const renderTarget = ({ repository }: HostRow) => repository && <TruncatedText text={formatBackupTarget(pool, reports, repository.target, i18n)} />;
+  const rowId = ({ host, repository }: HostRow) => [host.id, repository?.target.machine, repository?.target.folder].join(' ');
   const columns: readonly Column<HostRow>[] = [
     {
       id: 'host',
@@ -55,12 +56,12 @@ export function RepositoryTable({ coverage, reports }: { coverage: readonly Back
       cell: (row) => <HostResult row={row} />,
     },
     { id: 'target', label: i18n.t('backups.column.target'), cell: renderTarget },
-    { id: 'check', label: i18n.t('backups.column.check'), width: 124, optional: true, cell: ({ report }) => <CheckResult check={report?.status?.check} /> },
+    { id: 'check', label: i18n.t('backups.column.check'), width: 124, optional: true, cell: ({ repository }) => <CheckResult check={repository?.check} /> },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 160, cell: (row) => <HostActions row={row} /> },
   ];
   return (
     <Card title={i18n.t('backup_jobs.repositories')}>
-      <DataTable label={i18n.t('backup_jobs.repositories')} rows={rows} rowId={({ host }) => host.id} columns={columns} empty={i18n.t('backups.no_host')} />
+      <DataTable label={i18n.t('backup_jobs.repositories')} rows={rows} rowId={rowId} columns={columns} empty={i18n.t('backups.no_host')} />
     </Card>
   );
 }

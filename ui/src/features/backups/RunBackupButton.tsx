@@ -12,7 +12,7 @@ interface RunBackupButtonProps {
   job?: BackupJob;
 }
 
-/** Starts backups now. The API cannot back up a single instance. */
+/** Runs a job now, or repeats a host's failed backups. */
 export function RunBackupButton({ hostId, label, job }: RunBackupButtonProps) {
   const session = useSession();
   const i18n = useI18n();

@@ -108,6 +108,7 @@ export function ActionBar({ host, instance }: InstanceProps) {
         label={i18n.t('instance.more')}
         actions={session.supported<MenuAction>([
           dialogItem(i18n.t('instance.rename'), { kind: 'edit_instance', id, subject: 'name' }, disconnected, 'hardware'),
+          dialogItem(i18n.t('backups.now'), { kind: 'back_up', id }, diskless ?? disconnected, 'backups'),
           dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker, 'snapshots'),
           dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link), 'images'),
           dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link), 'images'),

@@ -1,6 +1,7 @@
 import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { backupCoverageOf } from '../../domain/backupCoverage';
+import { isOnlyOnOwnDisk } from '../../domain/backups';
 import { replicationDisabledReason } from '../../domain/migration';
 import type { InstanceTab } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
@@ -41,7 +42,7 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
       </Link>
     ),
   });
-  const isOnHostDisk = reports.get(host.id)?.status?.is_on_own_disk === true;
+  const isOnHostDisk = isOnlyOnOwnDisk(reports.get(host.id)?.status, id);
   return (
     <Card title={i18n.t('protection.title')}>
       <Items>

@@ -24,6 +24,8 @@ pub enum BackupError {
         /// Summary of restic's error output.
         reason: String,
     },
+    #[error("cannot read the backup: {reason}")]
+    Unreadable { reason: String },
     /// A check or a restore found damage.
     #[error("the backup repository is damaged: {reason}")]
     Damaged { reason: String },
@@ -36,11 +38,21 @@ pub enum BackupError {
     NoSuchJob { id: Uuid },
     #[error("cannot create the backup job: a pool has at most {BACKUP_JOBS_MAX}; delete one first")]
     TooManyJobs,
-    /// A job names another target than the one that this host uses.
     #[error(
-        "cannot run backup job {job} on this host: a host has one backup target, and this one uses {in_use}; give the job that target, or change or delete the job that uses it"
+        "cannot use {target} on this host both as one job's target and for another's off-site copy, because \
+         each would prune the other's backups; give one of them another target or folder"
     )]
-    TargetConflict { job: String, in_use: String },
+    TargetIsAlsoOffsite { target: String },
+    #[error("cannot back up {name}: no backup job has a target for this host; create a job first")]
+    NoTarget { name: String },
+    #[error("cannot back up {name}: it has no disk")]
+    NoDisks { name: String },
+    #[error("cannot back up {name}: another backup of it is queued or running; wait for that task")]
+    BackupInProgress { name: String },
+    #[error(
+        "cannot keep hourly or latest backups: {host} does not respond, and an older agent there would prune them; start or remove that host"
+    )]
+    RetentionUnconfirmed { host: String },
     /// A run was closed while the instance was still queued.
     #[error("not backed up in this run: the job was paused or rescheduled, or its next run began")]
     RunEnded,

@@ -31,6 +31,8 @@ fn to_config(job: &BackupJob) -> BackupConfig {
         folder: spec.target.folder.clone(),
         machine: spec.target.machine,
         every_hours: spec.schedule.every_hours,
+        last: spec.retention.last,
+        hourly: spec.retention.hourly,
         daily: spec.retention.daily,
         weekly: spec.retention.weekly,
         monthly: spec.retention.monthly,
@@ -98,8 +100,7 @@ fn to_job(
         spec,
         recovery_key: config.recovery_key,
     };
-    let changed = job_rules::edit(current, id, request, Author::person(host.id, now))?.pop();
-    let mut job = changed.ok_or(BackupError::NoSuchJob { id })?;
+    let mut job = job_rules::edit(current, id, request, Author::person(host.id, now))?;
 
     // Every interval has a start time, so a job that was scheduled one interval ago has an open run.
     let interval_ms = i64::from(job.spec.schedule.every_hours) * 3_600_000;
@@ -121,7 +122,9 @@ impl BackupManager {
     /// Fails if the configuration is invalid, restic is not installed, or the target is unavailable or not
     /// writable.
     pub async fn enable(&self, config: BackupConfig) -> Result<(), BackupError> {
-        let _target_guard = self.target_lock.lock().await;
+        Box::pin(self.ensure_hosts_apply(config.retention())).await?;
+
+        let target_guard = self.target_lock.lock().await;
         let mut jobs = self.jobs();
         let job = to_job(config, &self.job_host(&jobs), &jobs, None, now())?;
         self.ensure_target_is_not_copy(&job)?;
@@ -133,7 +136,10 @@ impl BackupManager {
             self.set_up_target(&TargetConfig::from_job(job)).await?;
         }
 
-        self.store_jobs(changed).await
+        self.store_jobs(changed).await?;
+        drop(target_guard);
+        self.reconcile_targets().await;
+        Ok(())
     }
 
     /// Deletes this host's job, if it has one.
@@ -147,22 +153,21 @@ impl BackupManager {
 
     /// Turns the own settings that an earlier release has stored into this host's job. Idempotent, so the settings
     /// may stay in the file until the job is saved.
-    pub(super) fn convert_own_settings(&self, settings: &mut BackupSettings) -> Result<(), FileError> {
+    pub(super) fn convert_own_settings(&self, settings: &BackupSettings) -> Result<(), FileError> {
         let Some(config) = settings.unconverted.clone() else {
             return Ok(());
         };
 
-        // The repository is set up already. As the present target, it keeps its state, and nothing is backed up anew.
-        settings.target = Some(TargetConfig {
-            destination: config.destination(),
-            recovery_key: config.recovery_key.clone(),
-        });
         if self.host_job().as_ref() == Some(&config) {
             return Ok(());
         }
 
         let jobs = self.jobs();
-        let last_backups = settings.instances.values().filter_map(|state| state.taken_at);
+        let states = settings
+            .repositories
+            .iter()
+            .flat_map(|own| own.state.instances.values());
+        let last_backups = states.filter_map(|state| state.taken_at);
         let longest_waiting = job_rules::unless_in_future(last_backups.min(), now());
         let path = self.state_dir.join(settings_file::FILE);
         let job = to_job(config, &self.job_host(&jobs), &jobs, longest_waiting, now())
@@ -216,6 +221,8 @@ mod tests {
             folder: "/mnt/nas".to_owned(),
             machine: None,
             every_hours,
+            last: Some(3),
+            hourly: Some(5),
             daily: 9,
             weekly: 2,
             monthly: 1,
@@ -312,11 +319,11 @@ mod tests {
         };
 
         assert!(is_rejected(|config| config.every_hours = 0));
-        assert!(is_rejected(|config| (
-            config.daily,
-            config.weekly,
-            config.monthly
-        ) = (0, 0, 0)));
+        assert!(is_rejected(|config| {
+            (config.last, config.hourly) = (None, Some(0));
+            (config.daily, config.weekly, config.monthly) = (0, 0, 0);
+        }));
+        assert!(is_rejected(|config| config.hourly = Some(1_001)));
         assert!(is_rejected(|config| config.folder = "nas".to_owned()));
         assert!(is_rejected(
             |config| config.only = Some(BackupSelection::default())

@@ -1,4 +1,4 @@
-//! Scheduled integrity checks and automatic repair of the host's backup repository.
+//! Scheduled integrity checks and automatic repair of the host's backup repositories.
 //!
 //! ```text
 //! check     daily, before pruning: all metadata, and a rotating subset of the data
@@ -12,13 +12,12 @@
 
 use std::time::{Duration, Instant};
 
-use api::{ApiError, BackupInfo, RepositoryCheck, RepositoryDamage};
+use api::{ApiError, BackupDestination, BackupInfo, RepositoryCheck, RepositoryDamage};
 
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics};
 use super::integrity_state::IntegrityState;
 use super::quarantine::RepositoryFile;
 use super::restic::{DataSubset, ResticRepository};
-use super::settings::BackupSettings;
 use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, lock};
 use crate::sys::clock::now;
 
@@ -71,7 +70,7 @@ fn next_subset(last: Option<DataSubset>, packs: usize) -> DataSubset {
 }
 
 impl BackupManager {
-    /// Queues a check of all data.
+    /// Queues a check of all data in all repositories.
     pub fn request_check(&self) -> Result<(), BackupError> {
         self.queue_request(|integrity| integrity.needs_full_check = true)
     }
@@ -84,26 +83,56 @@ impl BackupManager {
         })
     }
 
-    fn queue_request(&self, change: impl FnOnce(&mut IntegrityState)) -> Result<(), BackupError> {
+    fn queue_request(&self, change: impl Fn(&mut IntegrityState)) -> Result<(), BackupError> {
         self.ensure_settings_are_readable()?;
-        self.current_setup().ok_or(BackupError::Disabled)?;
-        self.update_settings(|settings| change(&mut settings.integrity))?;
-        lock(&self.last_check).take_if(|last| matches!(last, LastCheck::Failed { .. }));
+        if self.target_configs().is_empty() {
+            return Err(BackupError::Disabled);
+        }
+
+        self.update_settings(|settings| {
+            for repository in &mut settings.repositories {
+                change(&mut repository.state.integrity);
+            }
+        })?;
+        for activity in lock(&self.activity).values_mut() {
+            activity
+                .last_check
+                .take_if(|last| matches!(last, LastCheck::Failed { .. }));
+        }
         self.wake_backups.notify_one();
         Ok(())
     }
 
     /// Queues a check because restic failed in a way that suggests damage, unless damage is already reported.
-    pub(super) fn suspect_damage(&self) {
-        self.update_settings_or_log(|settings| {
-            settings.integrity.needs_full_check |= settings.integrity.damage.is_none();
+    pub(super) fn suspect_damage_at(&self, target: &BackupDestination) {
+        self.update_state_at(target, |state| {
+            state.integrity.needs_full_check |= state.integrity.damage.is_none();
         });
         self.wake_backups.notify_one();
     }
 
-    pub(super) fn check_status(&self, integrity: &IntegrityState) -> RepositoryCheck {
+    /// Like [`suspect_damage_at`](Self::suspect_damage_at), after a restore without a source.
+    pub(super) fn suspect_damage(&self) {
+        if let Some(setup) = self.current_setup() {
+            self.suspect_damage_at(setup.destination());
+        }
+    }
+
+    fn last_check(&self, target: &BackupDestination) -> Option<LastCheck> {
+        self.activity_at(target, |activity| activity.last_check.clone())
+    }
+
+    fn set_last_check(&self, target: &BackupDestination, check: Option<LastCheck>) {
+        self.activity_at(target, |activity| activity.last_check = check);
+    }
+
+    pub(super) fn check_status(
+        &self,
+        target: &BackupDestination,
+        integrity: &IntegrityState,
+    ) -> RepositoryCheck {
         let is_queued = integrity.needs_full_check || integrity.needs_assessment;
-        let (is_running, problem) = match lock(&self.last_check).clone() {
+        let (is_running, problem) = match self.last_check(target) {
             Some(LastCheck::Running) => (true, None),
             Some(LastCheck::Failed { error, .. }) => (false, Some(error)),
             Some(LastCheck::Finished(_)) | None => (is_queued, None),
@@ -116,52 +145,56 @@ impl BackupManager {
         }
     }
 
-    pub(super) fn was_checked_recently(&self) -> bool {
-        matches!(*lock(&self.last_check), Some(LastCheck::Finished(at)) if at.elapsed() < CHECK_VALIDITY)
+    pub(super) fn was_checked_recently(&self, target: &BackupDestination) -> bool {
+        matches!(self.last_check(target), Some(LastCheck::Finished(at)) if at.elapsed() < CHECK_VALIDITY)
     }
 
-    pub(super) fn failed_check_attempts(&self) -> u32 {
-        match *lock(&self.last_check) {
+    pub(super) fn failed_check_attempts(&self, target: &BackupDestination) -> u32 {
+        match self.last_check(target) {
             Some(LastCheck::Failed { attempts, .. }) => attempts,
             _ => 0,
         }
     }
 
-    fn is_waiting_to_retry(&self) -> bool {
-        matches!(*lock(&self.last_check), Some(LastCheck::Failed { at, .. }) if at.elapsed() < RETRY_DELAY)
+    fn is_waiting_to_retry(&self, target: &BackupDestination) -> bool {
+        matches!(self.last_check(target), Some(LastCheck::Failed { at, .. }) if at.elapsed() < RETRY_DELAY)
     }
 
-    fn record_failure(&self, attempts: u32, error: &BackupError) {
+    fn record_failure(&self, target: &BackupDestination, attempts: u32, error: &BackupError) {
         let logged = error as &dyn std::error::Error;
         tracing::warn!(error = logged, "cannot check the backup repository");
-        *lock(&self.last_check) = Some(LastCheck::Failed {
-            at: Instant::now(),
-            attempts: attempts.saturating_add(1),
-            error: error.to_api(),
-        });
+        self.set_last_check(
+            target,
+            Some(LastCheck::Failed {
+                at: Instant::now(),
+                attempts: attempts.saturating_add(1),
+                error: error.to_api(),
+            }),
+        );
     }
 
     /// Checks the repository if that is due, and repairs it. Returns whether every instance needs a new backup.
     pub(super) async fn check_if_due(&self, setup: &BackupSetup) -> bool {
-        let is_full = lock(&self.settings).integrity.needs_full_check;
-        let attempts = self.failed_check_attempts();
-        let is_scheduled = attempts > 0 || (self.is_prune_due() && !self.was_checked_recently());
-        if self.is_waiting_to_retry() || !(is_full || is_scheduled) {
+        let target = setup.destination();
+        let is_full = self.state_at(target).integrity.needs_full_check;
+        let attempts = self.failed_check_attempts(target);
+        let is_scheduled = attempts > 0 || (self.is_prune_due(target) && !self.was_checked_recently(target));
+        if self.is_waiting_to_retry(target) || !(is_full || is_scheduled) {
             return false;
         }
-        *lock(&self.last_check) = Some(LastCheck::Running);
+        self.set_last_check(target, Some(LastCheck::Running));
         match self.check(setup, is_full).await {
             Ok(outcome) => {
-                *lock(&self.last_check) = Some(LastCheck::Finished(Instant::now()));
+                self.set_last_check(target, Some(LastCheck::Finished(Instant::now())));
                 outcome == CheckOutcome::Repaired
             }
             // Another host is writing a backup. The check stays due, or counts as failed again.
             Err(error) if error.is_locked() && attempts == 0 => {
-                *lock(&self.last_check) = None;
+                self.set_last_check(target, None);
                 false
             }
             Err(error) => {
-                self.record_failure(attempts, &error);
+                self.record_failure(target, attempts, &error);
                 false
             }
         }
@@ -174,11 +207,11 @@ impl BackupManager {
             DataSubset::ALL
         } else {
             let packs = setup.repository.file_ids(RepositoryFileKind::Pack).await?.len();
-            next_subset(lock(&self.settings).integrity.last_subset, packs)
+            next_subset(self.state_at(setup.destination()).integrity.last_subset, packs)
         };
         let outcome = self.find_and_repair(setup, subset).await?;
-        self.update_if_same_target(setup, |settings| {
-            let integrity = &mut settings.integrity;
+        self.update_state_at(setup.destination(), |stored| {
+            let integrity = &mut stored.integrity;
             (integrity.checked_at, integrity.last_subset) = (Some(now()), Some(subset));
             // A full check requested during a scheduled check stays queued.
             integrity.needs_full_check &= !is_full && outcome != CheckOutcome::Repaired;
@@ -186,8 +219,8 @@ impl BackupManager {
             match (outcome, &mut integrity.damage) {
                 (CheckOutcome::Repaired, Some(damage)) => {
                     damage.is_repaired = true;
-                    for state in settings.instances.values_mut() {
-                        (state.is_due, state.needs_full_read) = (true, true);
+                    for state in stored.instances.values_mut() {
+                        state.needs_full_read = true;
                     }
                 }
                 (CheckOutcome::Clean, damage) => *damage = None,
@@ -195,7 +228,7 @@ impl BackupManager {
             }
         });
         if outcome == CheckOutcome::Repaired {
-            lock(&self.backup_failed_at).clear();
+            self.activity_at(setup.destination(), |activity| activity.backup_failed_at.clear());
         }
         Ok(outcome)
     }
@@ -206,7 +239,7 @@ impl BackupManager {
         mut subset: DataSubset,
     ) -> Result<CheckOutcome, BackupError> {
         let repository = &setup.repository;
-        let integrity = lock(&self.settings).integrity.clone();
+        let integrity = self.state_at(setup.destination()).integrity;
         // An interrupted repair continues even if nothing is left to find.
         let mut outcome = match integrity.unrepaired_damage() {
             Some(_) => CheckOutcome::Repaired,
@@ -247,8 +280,8 @@ impl BackupManager {
     fn record_damage(&self, setup: &BackupSetup, findings: &ResticDiagnostics) {
         let reason = findings.reason();
         tracing::warn!(reason, "the backup repository is damaged");
-        self.update_if_same_target(setup, |settings| {
-            let integrity = &mut settings.integrity;
+        self.update_state_at(setup.destination(), |stored| {
+            let integrity = &mut stored.integrity;
             integrity.damage = Some(RepositoryDamage {
                 found_at: now(),
                 reason,
@@ -257,7 +290,7 @@ impl BackupManager {
             });
             integrity.needs_full_check = true;
             let problem = integrity.unrepaired_damage().map(|error| error.to_api());
-            for state in settings.instances.values_mut() {
+            for state in stored.instances.values_mut() {
                 state.last_error.clone_from(&problem);
             }
         });
@@ -278,14 +311,15 @@ impl BackupManager {
 
     /// Updates the list of damaged backups if it is out of date, and removes them if the user asked for that.
     pub(super) async fn assess_if_due(&self, setup: &BackupSetup) {
-        let integrity = lock(&self.settings).integrity.clone();
-        if !integrity.needs_assessment || self.is_waiting_to_retry() {
+        let target = setup.destination();
+        let integrity = self.state_at(target).integrity;
+        if !integrity.needs_assessment || self.is_waiting_to_retry(target) {
             return;
         }
         if let Err(error) = self.assess(setup, &integrity).await
             && !error.is_locked()
         {
-            self.record_failure(self.failed_check_attempts(), &error);
+            self.record_failure(target, self.failed_check_attempts(target), &error);
         }
     }
 
@@ -308,12 +342,20 @@ impl BackupManager {
             (confirmed, damaged) = damaged
                 .into_iter()
                 .partition(|backup| previous.damaged_backups().contains(backup));
-            let ids: Vec<String> = confirmed.into_iter().map(|backup| backup.backup).collect();
+            let mut ids: Vec<String> = confirmed.into_iter().map(|backup| backup.backup).collect();
+
+            // The hold of a damaged backup would fail every check in its place.
+            for (hold, _) in repository.holds().await? {
+                if !repository.is_complete(&hold).await? {
+                    ids.push(hold);
+                }
+            }
+
             self.locks.note_removal(&ids);
             repository.forget(&ids).await?;
         }
-        self.update_if_same_target(setup, |settings| {
-            let integrity = &mut settings.integrity;
+        self.update_state_at(setup.destination(), |stored| {
+            let integrity = &mut stored.integrity;
             integrity.should_remove_damaged &= !previous.should_remove_damaged;
             integrity.needs_assessment = integrity.should_remove_damaged;
             let is_resolved = previous.should_remove_damaged && damaged.is_empty();
@@ -325,16 +367,6 @@ impl BackupManager {
             }
         });
         Ok(())
-    }
-
-    /// Applies a result, unless the user has chosen another repository in the meantime.
-    fn update_if_same_target(&self, setup: &BackupSetup, change: impl FnOnce(&mut BackupSettings)) {
-        if self
-            .current_setup()
-            .is_some_and(|current| current.target == setup.target)
-        {
-            self.update_settings_or_log(change);
-        }
     }
 }
 

@@ -1,10 +1,10 @@
-//! The pool's backup jobs on this host: changes, gossip, and setting up their target.
+//! The pool's backup jobs on this host: their changes and their gossip.
 //!
 //! Every host stores all jobs and backs up the selected instances that it has at the time. There is no
 //! coordinator, so a job needs no quorum and follows its instances through migration and failover.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
@@ -15,11 +15,9 @@ use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::settings::TargetConfig;
-use super::{BackupError, BackupManager, RETRY_DELAY, TargetFailure, ensure_is_mounted, job_rules, lock};
+use super::{BackupError, BackupManager, job_rules};
 use crate::cluster::mesh::gossip::Gossip;
 use crate::cluster::replicated::ReplicatedState as _;
-use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
 /// How long a request waits for the jobs and targets of the peers.
@@ -53,6 +51,8 @@ impl BackupManager {
             return Err(BackupError::NoSuchJob { id });
         }
         self.ensure_target_is_known(&request.spec.target)?;
+        Box::pin(self.ensure_hosts_apply(request.spec.retention)).await?;
+
         let target_guard = self.target_lock.lock().await;
         let mut jobs = self.jobs();
         job_rules::check_host(&jobs, id, &request.spec, self.replication.host_id())?;
@@ -64,20 +64,22 @@ impl BackupManager {
             return Err(BackupError::JobNameTaken { name: name.clone() });
         }
 
-        let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
-        let changed = BackupJobSet::from(job_rules::edit(&jobs, id, request, self.host_info.person())?);
-        for job in &changed.jobs {
-            self.ensure_target_is_not_copy(job)?;
-        }
+        let job = job_rules::edit(&jobs, id, request, self.host_info.person())?;
+        self.ensure_target_is_not_copy(&job)?;
+        let target = job.spec.target.clone();
+        let changed = BackupJobSet::from(vec![job]);
 
         // An outage of a known target must not prevent pausing or editing its jobs.
-        if !is_known_target {
+        if jobs.jobs.iter().all(|job| job.spec.target != target) {
             jobs.merge(changed.clone());
-            self.switch_job_target(jobs.jobs).await?;
+            let wanted = self.wanted_targets(jobs.jobs).await;
+            if let Some(config) = wanted.iter().find(|config| config.destination == target) {
+                Box::pin(self.set_up_mounted_target(config)).await?;
+            }
         }
         self.store_jobs(changed).await?;
         drop(target_guard);
-        self.reconcile_job_target().await;
+        self.reconcile_targets().await;
         Ok(())
     }
 
@@ -109,11 +111,11 @@ impl BackupManager {
         self.store_jobs(vec![job].into()).await
     }
 
-    /// Merges another copy of the jobs, and sets up their target. The status reports if that fails.
+    /// Merges another copy of the jobs, and sets up their targets. The status reports if that fails.
     pub async fn merge_jobs(&self, mut jobs: BackupJobSet) -> Result<(), BackupError> {
         self.replace_listed_keys(&mut jobs);
         self.store_jobs(jobs).await?;
-        self.reconcile_job_target().await;
+        self.reconcile_targets().await;
         Ok(())
     }
 
@@ -235,65 +237,6 @@ impl BackupManager {
             },
         };
         self.jobs().jobs.into_iter().map(status).collect()
-    }
-
-    /// Returns why this host cannot write the backups of a job, if it is known.
-    pub(super) fn target_problem(&self, job: &BackupJob) -> Option<ApiError> {
-        if !job_rules::applies_to(job, self.replication.host_id()) {
-            return None;
-        }
-        if let Some(failure) = lock(&self.target_failure).as_ref() {
-            return Some(failure.error.clone());
-        }
-        let in_use = self.target_config()?.destination;
-        (in_use != job.spec.target).then(|| {
-            let (job, in_use) = (job.spec.name.clone(), self.target_name(&in_use));
-            BackupError::TargetConflict { job, in_use }.to_api()
-        })
-    }
-
-    /// Makes this host use the target of its jobs, unless a recent attempt has failed.
-    pub(super) async fn reconcile_job_target(&self) {
-        let _target_guard = self.target_lock.lock().await;
-        let retry_at = lock(&self.target_failure)
-            .as_ref()
-            .map(|failure| failure.retry_at);
-        if retry_at.is_some_and(|at| at > Instant::now()) {
-            return;
-        }
-        let failure = self.switch_job_target(self.jobs().jobs).await.err().map(|error| {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot set up the target of the backup jobs"
-            );
-            TargetFailure {
-                retry_at: Instant::now() + RETRY_DELAY,
-                error: error.to_api(),
-            }
-        });
-        *lock(&self.target_failure) = failure;
-    }
-
-    /// Sets up the target that `jobs` call for, if it differs from the current one. The caller holds `target_lock`.
-    async fn switch_job_target(&self, mut jobs: Vec<BackupJob>) -> Result<(), BackupError> {
-        let current = self.target_config();
-        let host = self.replication.host_id();
-        jobs.retain(|job| job_rules::applies_to(job, host));
-        let choose = |records: &InstanceRecords| {
-            let has_instances =
-                |job: &BackupJob| records.values().any(|record| job_rules::selects(job, record));
-            job_rules::choose_target(&jobs, current.as_ref(), has_instances)
-        };
-        let wanted: Option<TargetConfig> = self.instances.registry.read(choose).await;
-        if wanted == current {
-            return Ok(());
-        }
-        let Some(wanted) = wanted else {
-            return self.update_settings(|settings| settings.target = None);
-        };
-        // Nobody watches this setup.
-        ensure_is_mounted(&wanted.destination).await?;
-        self.set_up_target(&wanted).await
     }
 
     pub(super) fn gossip(&self) -> &Gossip {

@@ -9,20 +9,20 @@
 //!                              damaged/        files quarantined by a repair
 //!                         lock-points/         on a locked target, the object versions of each host's folder
 //!                         lock-probes/         on a locked target, the objects that each host tries to delete
-//! STATE/backups.json                           target, password and per-instance state
-//!       backups-spare.json                     spare copy of the password and the target
+//! STATE/backups.json                           the password, and the target and state of each repository
+//!       backups-spare.json                     spare copy of the password and the targets
 //!       backups-catalog.json                   the restore points and passwords of the pool's repositories
 //!       backups-jobs.json                      the pool's backup jobs
 //!       backups-runs.json                      this host's part of their runs
 //!       backups-targets.json                   the pool's S3 and SFTP targets, and its off-site copies
 //!       backups-offsite.json                   the state of this host's off-site copies
-//!       backups-scratch/                       backups that are unpacked to be read or tested
+//!       backups-scratch/                       the files of backups that are being browsed or tested
 //!       backups-appliance/                     the cached image of the VM that reads them
 //! ```
 //!
-//! Each host has its own repository, and an instance's backups stay in the one where they began. The [`catalog`] lists
-//! them all. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
-//! A restore unpacks a backup into a [replica](crate::replication) and promotes it.
+//! Each host has a repository at each target, and an instance's backups stay in those where they began. The [`catalog`]
+//! lists them all. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
+//! A restore unpacks a backup into a [replica](crate::replication) and promotes it, while the [rest](stream) still arrives.
 
 mod browse;
 mod catalog;
@@ -41,16 +41,22 @@ mod job_registry;
 mod job_rules;
 mod jobs;
 mod locking;
+mod mount_points;
 mod offsite;
+mod peer_checks;
 mod placement;
 mod pool_backup;
 mod pool_restore;
 mod proxy;
 mod quarantine;
 mod queue;
+mod reading;
 mod recovery_files;
 mod recovery_key;
 mod remote;
+mod repositories;
+mod repository_status;
+mod requests;
 mod rest_protocol;
 mod restic;
 mod restic_cache;
@@ -67,6 +73,7 @@ mod sequence;
 mod settings;
 mod settings_file;
 mod snapshot_files;
+mod stream;
 mod target;
 mod tasks;
 mod templates;
@@ -79,13 +86,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, BackupDestination, BackupInfo, BackupJob, BackupLocation, BackupProgress, BackupStatus,
-    Problem, RecoveryKey, Timestamp,
+    BackupDestination, BackupInfo, BackupLocation, BackupProgress, BackupStatus, Problem, RecoveryKey,
 };
 use host_runner_base::{images, state, storage, sys};
 use host_runner_cluster::{cluster, replication, users};
@@ -104,20 +109,19 @@ pub use self::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
 use self::catalog::BackupCatalog;
 use self::hosted::HostedRepositories;
-use self::integrity::LastCheck;
-use self::integrity_state::IntegrityState;
 use self::job_registry::StoredJobs;
-use self::job_rules::Schedules;
 use self::locking::TargetLocks;
 use self::offsite::OffsiteCopies;
 use self::pool_backup::PoolWriter;
 use self::pool_restore::NeedsCache;
 use self::remote::{RemoteFolder, TargetRegistry};
+use self::repositories::{BackupSetup, TargetActivity};
+use self::repository_status::combine_checks;
 use self::restic::{RepositoryLocation, ResticRepository, StoredBackup};
 use self::restore::OpenRepository;
 use self::restore_test::RestoreTests;
 use self::run_history::RunStore;
-use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
+use self::settings::{BackupSettings, OwnRepository};
 use self::settings_file::SettingsFile;
 use self::target::{BackupTarget, RepositoryOwner, TargetState};
 use self::templates::TemplateStore;
@@ -132,7 +136,6 @@ use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::state::validation::check_name;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::clock::now;
 use crate::sys::fs::{FileError, file_error};
 use crate::users::UserManager;
 
@@ -170,24 +173,19 @@ pub struct BackupManager {
     locks: TargetLocks,
     run_store: RunStore,
     restore_tests: RestoreTests,
-    /// Held while the target is chosen and set up, so that two changes do not initialize one repository.
+    /// Held while targets are chosen and set up, so that two changes do not initialize one repository.
     target_lock: tokio::sync::Mutex<()>,
-    target_failure: Mutex<Option<TargetFailure>>,
+    activity: Mutex<BTreeMap<BackupDestination, TargetActivity>>,
     settings_file: SettingsFile,
     settings: Mutex<BackupSettings>,
     /// Why the settings cannot be read. While this is set, `settings` is a placeholder and nothing is saved.
     settings_error: Mutex<Option<FileError>>,
-    /// Counts manual backup requests, to detect one that arrives while a backup is running.
-    run_requests: AtomicU64,
-    last_check: Mutex<Option<LastCheck>>,
     restore_progress: Arc<RestoreProgress>,
+    streams: stream::RestoreStreams,
     /// Progress of the running backup.
     backup_progress: Mutex<Option<BackupProgress>>,
     /// Held during a restore, so that no prune or repair removes data that is being read.
     restore_lock: tokio::sync::Mutex<()>,
-    /// Time of each instance's last failed backup, which delays the retry.
-    backup_failed_at: Mutex<BTreeMap<Uuid, Instant>>,
-    prune_failure: Mutex<Option<PruneFailure>>,
     pool: PoolComponents,
     pool_writer: PoolWriter,
     /// Held while the restore of a pool is planned and handed out.
@@ -195,22 +193,6 @@ pub struct BackupManager {
     restore_needs: NeedsCache,
     wake_backups: Notify,
     wake_restores: Notify,
-}
-
-/// The last failure to set up the target of the jobs.
-#[derive(Debug)]
-struct TargetFailure {
-    retry_at: Instant,
-    error: ApiError,
-}
-
-/// The last failure to prune old backups.
-#[derive(Debug)]
-struct PruneFailure {
-    at: Instant,
-    /// Number of consecutive failures.
-    attempts: u32,
-    error: ApiError,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -248,17 +230,14 @@ impl BackupManager {
             run_store: RunStore::open(state_dir),
             restore_tests: RestoreTests::open(state_dir, instances),
             target_lock: tokio::sync::Mutex::default(),
-            target_failure: Mutex::default(),
+            activity: Mutex::default(),
             settings_file: SettingsFile::new(state_dir),
             settings: Mutex::new(BackupSettings::placeholder()),
             settings_error: Mutex::default(),
-            run_requests: AtomicU64::default(),
-            last_check: Mutex::default(),
             restore_progress: Arc::default(),
+            streams: stream::RestoreStreams::default(),
             backup_progress: Mutex::default(),
             restore_lock: tokio::sync::Mutex::default(),
-            backup_failed_at: Mutex::default(),
-            prune_failure: Mutex::default(),
             pool,
             pool_writer: PoolWriter::default(),
             pool_restore_lock: tokio::sync::Mutex::default(),
@@ -274,8 +253,8 @@ impl BackupManager {
     fn load_settings(&self) {
         // Until the own settings of an earlier release are a job, their backups would expire as those of a deleted one.
         // So a failure to convert them suspends all backups and pruning too.
-        let loaded = self.settings_file.load().and_then(|mut settings| {
-            self.convert_own_settings(&mut settings)?;
+        let loaded = self.settings_file.load().and_then(|settings| {
+            self.convert_own_settings(&settings)?;
             Ok(settings)
         });
         let mut settings = match loaded {
@@ -290,7 +269,7 @@ impl BackupManager {
             }
         };
         restore_queue::record_interruption(&mut settings.restore_queue);
-        let is_in_use = settings.target.is_some() || !settings.restore_queue.is_empty();
+        let is_in_use = !settings.repositories.is_empty() || !settings.restore_queue.is_empty();
         *lock(&self.settings) = settings;
         *lock(&self.settings_error) = None;
         self.cancel_target_retry_delay();
@@ -312,11 +291,9 @@ impl BackupManager {
     pub async fn status(&self) -> BackupStatus {
         let has_disks = |record: &InstanceRecord| !record.spec.disks.is_empty() && !record.intent.deleting;
         let settings = lock(&self.settings).clone();
-        let (schedules, target) = (self.schedules(), settings.target.clone());
+        let schedules = self.schedules();
         // A job that targets this host counts too, so that the instances here are reported as left out.
         let has_schedules = !self.jobs_for_this_host().is_empty();
-        let deadlines = job_deadlines(&schedules);
-        let instance_status = |record| self.instance_status(record, &settings, &schedules, &deadlines);
         let list = |records: &InstanceRecords| -> Vec<InstanceRecord> {
             let listed = records
                 .values()
@@ -324,7 +301,14 @@ impl BackupManager {
             listed.cloned().collect()
         };
         let records = self.instances.registry.read(list).await;
-        let instances = records.iter().map(instance_status).collect();
+        let (instances, mut last_backups) = self.instance_statuses(&records, &settings, &schedules);
+
+        let describe = |repository: &OwnRepository| {
+            let last_backups = last_backups.remove(&repository.config.destination);
+            self.repository_status(repository, last_backups.unwrap_or_default())
+        };
+        let repositories: Vec<_> = settings.repositories.iter().map(describe).collect();
+
         let local_instances = self.local_instances().await;
         let jobs = Some(self.job_statuses(&local_instances));
         let newest = self.locate_newest_backups(local_instances);
@@ -334,13 +318,14 @@ impl BackupManager {
             is_restore: true,
             percent: self.restore_progress.percent(),
         });
+        let restore = restore.or(self.stream_progress().await);
         let failed_restores = self.failed_restores();
         BackupStatus {
             instances,
-            is_on_own_disk: target.is_some() && settings.is_on_own_disk,
+            is_on_own_disk: repositories.iter().any(|repository| repository.is_on_own_disk),
             on_earlier_target: newest.on_earlier_target,
             needs_earlier_key: newest.needs_earlier_key,
-            check: target.is_some().then(|| self.check_status(&settings.integrity)),
+            check: combine_checks(repositories.iter().map(|repository| repository.check.clone())),
             settings_problem: self
                 .ensure_settings_are_readable()
                 .err()
@@ -349,13 +334,14 @@ impl BackupManager {
             jobs,
             remote_targets: Some(self.targets.list().targets),
             target_locks: Some(self.lock_statuses()),
-            target: target.map(|target| target.destination),
+            target: repositories.first().map(|first| first.target.clone()),
             work: restore.or_else(|| lock(&self.backup_progress).clone()),
             problem: failed_restores.last().map(|last| last.problem.clone()),
             failed: Some(failed_restores).filter(|failed_restores| !failed_restores.is_empty()),
-            untidy: lock(&self.prune_failure)
-                .as_ref()
-                .map(|failure| failure.error.clone()),
+            untidy: repositories
+                .iter()
+                .find_map(|repository| repository.prune_problem.clone()),
+            repositories,
         }
     }
 
@@ -366,108 +352,18 @@ impl BackupManager {
             let file = error.path.display().to_string();
             return vec![Problem::BackupSettingsUnreadable { file }];
         }
-        // Failing checks also block pruning.
-        let is_prune_failing = self.failed_check_attempts() > 1
-            || lock(&self.prune_failure)
-                .as_ref()
-                .is_some_and(|failure| failure.attempts > 1);
-        let settings = lock(&self.settings).clone();
+
         let schedules = self.schedules();
-        let destination = settings.target.clone().map(|target| target.destination);
-        let Some(destination) = destination.or_else(|| Some(schedules.jobs.first()?.spec.target.clone()))
-        else {
-            return [
-                self.unattended_damage(),
-                self.earlier_key_problems(),
-                self.lock_problems(),
-            ]
-            .concat();
-        };
-        let deadlines = job_deadlines(&schedules);
-        let is_late = |(id, state): &(&Uuid, &InstanceBackupState)| {
-            let taken_at = job_rules::unless_in_future(state.last_taken_at(), now());
-            state.last_error.is_some()
-                && deadlines
-                    .iter()
-                    .any(|&(job, deadline)| taken_at < Some(deadline) && self.is_failing(job, **id))
-        };
-        let late = settings.instances.iter().filter(is_late).count();
-        let target_name = self.target_name(&destination);
-        let late = (late > 0).then(|| Problem::BackupsLate {
-            folder: target_name.clone(),
-            instances: u32::try_from(late).unwrap_or(u32::MAX),
-        });
-        let damaged = settings
-            .integrity
-            .damage
-            .as_ref()
-            .map(|damage| Problem::BackupsDamaged {
-                folder: target_name.clone(),
-                backups: u32::try_from(damage.damaged_backups.len()).unwrap_or(u32::MAX),
-            });
-        let prune_problem = is_prune_failing.then_some(Problem::BackupsStay { folder: target_name });
-        damaged
-            .into_iter()
-            .chain(late)
-            .chain(prune_problem)
+        let targets = self.current_targets();
+        let at_targets = targets
+            .iter()
+            .flat_map(|target| self.problems_at(target, &schedules));
+        at_targets
             .chain(self.unattended_damage())
             .chain(self.earlier_key_problems())
             .chain(self.offsite_problems())
             .chain(self.lock_problems())
             .collect()
-    }
-
-    /// Returns whether an instance has not succeeded in the open scheduled run of a job.
-    fn is_failing(&self, job: &BackupJob, instance: Uuid) -> bool {
-        job_rules::scheduled_run(job, now()).is_some_and(|run| {
-            self.run_store
-                .read(|history| history.unfinished(run).any(|result| result.instance == instance))
-        })
-    }
-
-    /// Returns this host's target, or `None` if it makes no backups.
-    fn target_config(&self) -> Option<TargetConfig> {
-        lock(&self.settings).target.clone()
-    }
-
-    /// Initializes the repository at a target if needed, then makes it this host's. The caller holds `target_lock`.
-    async fn set_up_target(&self, config: &TargetConfig) -> Result<(), BackupError> {
-        recovery_key::parse_public(&config.recovery_key)?;
-        // Persist the password first: a repository is useless without it.
-        self.update_settings(|_| {})?;
-        let owner = self.owner();
-        let target = configured_target(&config.destination, owner.id);
-        let (password, is_same_target) = {
-            let settings = lock(&self.settings);
-            let previous = settings
-                .target
-                .as_ref()
-                .map(|previous| configured_target(&previous.destination, owner.id));
-            (settings.password.clone(), previous.as_ref() == Some(&target))
-        };
-        let repository = self.repository(&target, password);
-        if self.prepare_target(&config.destination, is_same_target).await? {
-            repository.init().await?;
-        }
-        // An existing repository may have been created with another password by an earlier installation on
-        // this host.
-        repository.verify_password().await?;
-        self.write_own_recovery_files(&target, &config.recovery_key)
-            .await?;
-        let is_on_own_disk = self.is_on_own_disk(&target).await;
-        self.update_settings(|settings| {
-            settings.is_on_own_disk = is_on_own_disk;
-            if !is_same_target {
-                settings.instances.clear();
-                settings.enabled_at = now();
-                settings.integrity = IntegrityState::default();
-            }
-            settings.target = Some(config.clone());
-        })?;
-        *lock(&self.last_check) = None;
-        *lock(&self.target_failure) = None;
-        self.cancel_retry_delays();
-        Ok(())
     }
 
     /// Makes a target ready for this host's repository. Returns whether the repository has yet to be initialized.
@@ -490,11 +386,18 @@ impl BackupManager {
             TargetState::Empty | TargetState::DirectoryMissing => {}
         }
         if let BackupTarget::Directory(path) = target {
-            let create = move || match fs::create_dir_all(&path) {
-                Err(err) if err.kind() == ErrorKind::PermissionDenied => {
-                    Err(BackupError::PermissionDenied { dir })
+            let create = move || {
+                if let Some(point) = mount_points::missing_mount_point(&path) {
+                    let dir = point.display().to_string();
+                    return Err(BackupError::NotMounted { dir });
                 }
-                result => Ok(result.map_err(file_error("create", &path))?),
+
+                match fs::create_dir_all(&path) {
+                    Err(err) if err.kind() == ErrorKind::PermissionDenied => {
+                        Err(BackupError::PermissionDenied { dir })
+                    }
+                    result => Ok(result.map_err(file_error("create", &path))?),
+                }
             };
             with_io_timeout(create).await??;
         }
@@ -503,49 +406,13 @@ impl BackupManager {
 
     /// Makes the worker retry now whatever is waiting after a failure.
     fn cancel_retry_delays(&self) {
-        lock(&self.backup_failed_at).clear();
+        for activity in lock(&self.activity).values_mut() {
+            activity.backup_failed_at.clear();
+        }
         self.cancel_target_retry_delay();
         self.catalog.cancel_delays();
         self.wake_backups.notify_one();
         self.retry_failed_copies();
-    }
-
-    fn cancel_target_retry_delay(&self) {
-        if let Some(failure) = lock(&self.target_failure).as_mut() {
-            failure.retry_at = Instant::now();
-        }
-    }
-
-    /// Queues an immediate backup of every selected instance.
-    ///
-    /// # Errors
-    /// Fails if every selected instance is migrating, or if the request cannot be persisted.
-    pub async fn back_up_now(&self) -> Result<(), BackupError> {
-        let schedules = self.schedules();
-        let list_selected = |records: &InstanceRecords| -> Vec<InstanceRecord> {
-            let selected = records
-                .values()
-                .filter(|record| schedules.covers(record) && !record.spec.disks.is_empty());
-            selected.cloned().collect()
-        };
-        let selected = self.instances.registry.read(list_selected).await;
-        let conflicts: Option<Vec<BackupError>> = selected.iter().map(migration_conflict).collect();
-        if let Some(conflict) = conflicts.into_iter().flatten().next() {
-            return Err(conflict);
-        }
-        for record in &selected {
-            self.instances
-                .task_log
-                .expect_start(tasks::backup_task(record).key);
-        }
-        self.run_requests.fetch_add(1, Ordering::Relaxed);
-        self.update_settings(|settings| {
-            for record in &selected {
-                settings.instances.entry(record.id).or_default().is_due = true;
-            }
-        })?;
-        self.cancel_retry_delays();
-        Ok(())
     }
 
     /// Generates a recovery key pair without storing it.
@@ -615,20 +482,6 @@ impl BackupManager {
         RemoteFolder::new(&self.targets, target, owner)
     }
 
-    /// Returns this host's configuration and repository, or `None` if backups are disabled.
-    fn current_setup(&self) -> Option<BackupSetup> {
-        let jobs = self.local_jobs();
-        let settings = lock(&self.settings);
-        let target_config = settings.target.clone()?;
-        let target = configured_target(&target_config.destination, self.host_info.current().id);
-        Some(BackupSetup {
-            schedules: Schedules { jobs },
-            repository: self.repository(&target, settings.password.clone()),
-            target,
-            target_config,
-        })
-    }
-
     /// Fails unless the target has a repository. An empty directory may be the mount point of a missing disk,
     /// so no repository is created in it.
     async fn ensure_repository_exists(&self, target: &BackupTarget) -> Result<(), BackupError> {
@@ -672,7 +525,7 @@ impl BackupManager {
     }
 
     /// Lists the backups at a location, newest first. An unreadable repository does not hide the others. The default
-    /// location has this host's repository, and the backups that its instances have in those of other hosts.
+    /// location has this host's repositories, and the backups that its instances have in those of other hosts.
     ///
     /// # Errors
     /// Fails if the location has no repository that the recovery key opens.
@@ -736,8 +589,10 @@ impl BackupManager {
         let host = self.replication.host_id();
         backups.retain(|backup| !self.catalog.is_unrestorable(backup, host));
         let settings = lock(&self.settings);
-        let damaged = settings.integrity.damaged_backups();
-        backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.id));
+        for own in &settings.repositories {
+            let damaged = own.state.integrity.damaged_backups();
+            backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.id));
+        }
         Ok(backups)
     }
 
@@ -771,20 +626,6 @@ impl BackupManager {
     }
 }
 
-/// A snapshot of this host's backup configuration, with the target and repository that it selects.
-struct BackupSetup {
-    schedules: Schedules,
-    target_config: TargetConfig,
-    target: BackupTarget,
-    repository: ResticRepository,
-}
-
-impl BackupSetup {
-    fn is_target_of(&self, job: &BackupJob) -> bool {
-        job.spec.target == self.target_config.destination
-    }
-}
-
 /// Returns the target that a location names, or `None` for the default location.
 fn location_destination(location: &BackupLocation) -> Option<BackupDestination> {
     if let Some((target, _)) = location.as_of() {
@@ -794,13 +635,6 @@ fn location_destination(location: &BackupLocation) -> Option<BackupDestination> 
         folder: location.folder.clone().unwrap_or_default(),
         machine: location.machine,
     })
-}
-
-/// Pairs each job with the time before which an instance's last backup is overdue.
-fn job_deadlines(schedules: &Schedules) -> Vec<(&BackupJob, Timestamp)> {
-    let jobs = schedules.jobs.iter();
-    jobs.filter_map(|job| Some((job, job_rules::overdue_before(job, now())?)))
-        .collect()
 }
 
 /// Returns the error that postpones the backup of a migrating instance.

@@ -2,26 +2,35 @@
 
 use std::collections::BTreeSet;
 
-use api::BackupJob;
+use api::{BackupDestination, BackupJob};
 use uuid::Uuid;
 
 use super::job_rules::{self, Schedules};
 use super::restic::RetentionOwner;
 use super::run_history::RunKey;
-use super::settings::InstanceBackupState;
+use super::settings::{InstanceBackupState, OwnRepository};
 use super::tasks::backup_task;
-use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
+use super::{BackupError, BackupManager, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
 /// A backup to make now.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct DueBackup {
     pub record: InstanceRecord,
+    pub target: BackupDestination,
     pub owner: RetentionOwner,
     /// The run that records the result.
     pub run: Option<RunKey>,
+    /// Whether a user is waiting for it.
+    pub is_requested: bool,
+}
+
+impl DueBackup {
+    pub fn is_same(&self, other: &Self) -> bool {
+        (self.record.id, &self.target, self.run) == (other.record.id, &other.target, other.run)
+    }
 }
 
 /// Returns the instances of this host that a job selects.
@@ -58,9 +67,14 @@ impl BackupManager {
         self.enqueue_manual_runs().await;
         let host = self.replication.host_id();
         // A repair backs up only the instances on the repository's own host.
-        let mut damaged = self.catalog.damaged_elsewhere(host);
-        let states = lock(&self.settings).instances.clone();
-        damaged.retain(|(id, sequence)| states.get(id).is_some_and(|state| state.sequence == *sequence));
+        let damaged = self.catalog.damaged_elsewhere(host);
+        let settings = lock(&self.settings).clone();
+        let has_intact_backup = |job: &BackupJob, id: Uuid| {
+            let state = settings.instance_at(&job.spec.target, id);
+            state.is_some_and(|state| {
+                state.last_taken_at().is_some() && !damaged.contains(&(id, state.sequence))
+            })
+        };
         let update = |records: &InstanceRecords| {
             self.run_store.update(|history| {
                 // Read under the history's lock, so that a manual run that was just queued counts as open.
@@ -72,9 +86,7 @@ impl BackupManager {
                         // A new target is empty, and must not stay so until the next start time.
                         let unsaved: BTreeSet<Uuid> = members(records, job)
                             .map(|record| record.id)
-                            .filter(|id| {
-                                !self.has_backup(*id) || damaged.iter().any(|(instance, _)| instance == id)
-                            })
+                            .filter(|id| !has_intact_backup(job, *id))
                             .collect();
                         history.requeue(key, &unsaved);
                     }
@@ -97,11 +109,11 @@ impl BackupManager {
         self.instances.registry.read(update).await;
     }
 
-    /// Returns whether an instance has been backed up to the current target since it arrived on this host.
+    /// Returns whether an instance has been backed up to a current target since it arrived on this host.
     pub(super) fn has_backup(&self, id: Uuid) -> bool {
         let settings = lock(&self.settings);
-        let state = settings.instances.get(&id);
-        state.and_then(InstanceBackupState::last_taken_at).is_some()
+        let mut states = settings.states_of(id);
+        states.any(|state| state.last_taken_at().is_some())
     }
 
     /// Fails the queued backups of jobs whose target this host cannot use. They run as soon as it can.
@@ -119,9 +131,6 @@ impl BackupManager {
             for id in queued {
                 self.run_store
                     .update(|history| history.finish(key, id, Err(problem.clone()), now()));
-                self.update_settings_or_log(|settings| {
-                    settings.instances.entry(id).or_default().last_error = Some(problem.clone());
-                });
                 if let Some(record) = self.instances.registry.get(id).await {
                     self.instances
                         .task_log
@@ -132,75 +141,94 @@ impl BackupManager {
     }
 
     /// Returns the backups to make now, in order.
-    pub(super) async fn due_backups(&self, setup: &BackupSetup) -> Vec<DueBackup> {
-        let failed_at = lock(&self.backup_failed_at).clone();
+    pub(super) async fn due_backups(&self) -> Vec<DueBackup> {
         // After a power cut, backups are overdue before the cluster store has granted the leases again.
         let is_starting = self.started_at.elapsed() < STARTUP_GRACE_PERIOD;
         let is_ready = |record: &&InstanceRecord| {
             let awaits_lease = is_starting && self.leases.may_have_failed_over(record);
-            let is_backing_off = failed_at
-                .get(&record.id)
-                .is_some_and(|at| at.elapsed() < RETRY_DELAY);
             record.is_resident()
                 && record.active_migration().is_none()
-                && !record.is_moving_disk()
+                && !record.has_reserved_disks()
                 && !record.spec.disks.is_empty()
-                && !is_backing_off
                 && !awaits_lease
         };
         let list_ready = |records: &InstanceRecords| -> Vec<InstanceRecord> {
             records.values().filter(is_ready).cloned().collect()
         };
         let ready = self.instances.registry.read(list_ready).await;
-        let mut due = self.due_in_runs(setup, &ready);
-        let busy: BTreeSet<Uuid> = due.iter().map(|backup| backup.record.id).collect();
-        let settings = lock(&self.settings);
-        let requested = ready
-            .into_iter()
-            .filter(|record| !busy.contains(&record.id))
-            .filter_map(|record| {
-                let state = settings.instances.get(&record.id).filter(|state| state.is_due)?;
-                let job = setup
-                    .schedules
-                    .active_jobs(&record)
-                    .find(|job| setup.is_target_of(job))?;
-                // The backup after a repair replaces a scheduled one; any other was requested by a user.
-                let owner = if state.needs_full_read {
-                    RetentionOwner::of(job)
-                } else {
-                    RetentionOwner::Manual
-                };
-                Some(DueBackup {
-                    record,
-                    owner,
-                    run: None,
-                })
-            });
-        due.extend(requested);
-        due
+
+        let schedules = self.schedules();
+        let repositories = lock(&self.settings).repositories.clone();
+        let due = repositories
+            .iter()
+            .flat_map(|repository| self.due_in(repository, &schedules, &ready));
+        due.collect()
     }
 
-    fn due_in_runs(&self, setup: &BackupSetup, ready: &[InstanceRecord]) -> Vec<DueBackup> {
-        let mut due = Vec::new();
-        for (job, key) in setup.schedules.open_runs(now()) {
-            if !setup.is_target_of(job) {
+    fn due_in(
+        &self,
+        repository: &OwnRepository,
+        schedules: &Schedules,
+        ready: &[InstanceRecord],
+    ) -> Vec<DueBackup> {
+        let target = &repository.config.destination;
+        let failed_at = self.activity_at(target, |activity| activity.backup_failed_at.clone());
+        let ready: Vec<&InstanceRecord> = ready
+            .iter()
+            .filter(|record| {
+                failed_at
+                    .get(&record.id)
+                    .is_none_or(|at| at.elapsed() >= RETRY_DELAY)
+            })
+            .collect();
+
+        let state_of = |record: &InstanceRecord| repository.state.instances.get(&record.id);
+        let backup = |record: &InstanceRecord, owner, run| DueBackup {
+            record: record.clone(),
+            target: target.clone(),
+            owner,
+            run,
+            is_requested: state_of(record).is_some_and(|state| state.is_due),
+        };
+
+        let mut due: Vec<DueBackup> = Vec::new();
+        for (job, key) in schedules.open_runs(now()) {
+            if job.spec.target != *target {
                 continue;
             }
+
             let unfinished: BTreeSet<Uuid> = self
                 .run_store
                 .read(|history| history.unfinished(key).map(|result| result.instance).collect());
-            let records = ready
-                .iter()
-                .filter(|record| unfinished.contains(&record.id) && job_rules::selects(job, record));
-            due.extend(records.map(|record| DueBackup {
-                record: record.clone(),
-                owner: if key.is_manual {
-                    RetentionOwner::Manual
-                } else {
-                    RetentionOwner::of(job)
-                },
-                run: Some(key),
-            }));
+            let owner = if key.is_manual {
+                RetentionOwner::Manual
+            } else {
+                RetentionOwner::of(job)
+            };
+            for &record in &ready {
+                if unfinished.contains(&record.id) && job_rules::selects(job, record) {
+                    due.push(backup(record, owner, Some(key)));
+                }
+            }
+        }
+
+        // A run's backup serves a request or a repair too.
+        let in_runs: BTreeSet<Uuid> = due.iter().map(|backup| backup.record.id).collect();
+        for record in ready.into_iter().filter(|record| !in_runs.contains(&record.id)) {
+            let owner = match state_of(record) {
+                Some(InstanceBackupState { is_due: true, .. }) => Some(RetentionOwner::Manual),
+                // The backup after a repair replaces a scheduled one.
+                Some(InstanceBackupState {
+                    needs_full_read: true,
+                    ..
+                }) => {
+                    let mut jobs = schedules.active_jobs(record);
+                    jobs.find(|job| job.spec.target == *target)
+                        .map(RetentionOwner::of)
+                }
+                _ => None,
+            };
+            due.extend(owner.map(|owner| backup(record, owner, None)));
         }
         due
     }

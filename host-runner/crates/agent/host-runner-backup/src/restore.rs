@@ -1,4 +1,5 @@
-//! Restores one instance: unpacks a backup into a replica, then promotes the replica.
+//! Restores one instance: unpacks a backup into a replica, then promotes the replica. The disks of a QEMU instance are
+//! [streamed](super::stream) afterwards.
 //!
 //! An in-place restore first displaces the existing instance, whose disks are kept as a separate instance. A
 //! failure rolls this back.
@@ -11,16 +12,18 @@ use std::sync::Arc;
 
 use api::storage_choice::{StorageWish, parse_name};
 use api::{
-    ApiError, BackupDestination, BackupLocation, ErrorCode, PromoteReplica, ReplicaOffer, RestoreOptions,
+    ApiError, BackupDestination, BackupLocation, ErrorCode, InstanceSpec, PromoteReplica, ReplicaOffer,
+    RestoreOptions,
 };
 use uuid::Uuid;
 
 use super::placement;
+use super::reading::BackupContents;
 use super::restic::ResticRepository;
 use super::restore_queue::{DisplacedInstance, PendingRestore, RestoreSource};
 use super::restored_epoch::raise_epoch;
+use super::stream::{UnpackRequest, runs_on_qemu};
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
-use super::unpack::BackupContents;
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
 use crate::cluster::instance_register::names::name_for_recovery;
 use crate::compute::spec_copy::can_disconnect;
@@ -77,17 +80,7 @@ impl BackupManager {
             (Some(host), _) => SearchLocation::Host(host),
             (None, Some(dir)) => (destination.as_ref().and_then(BackupDestination::remote_target))
                 .map_or_else(|| SearchLocation::Directory(dir.into()), SearchLocation::Remote),
-            (None, None) => {
-                self.ensure_settings_are_readable()?;
-                let setup = self.current_setup().ok_or(BackupError::NoBackups)?;
-                self.ensure_remote_is_reachable(&setup.target).await?;
-                return Ok(vec![OpenRepository {
-                    owner: self.owner(),
-                    target: setup.target,
-                    repository: setup.repository,
-                    source: None,
-                }]);
-            }
+            (None, None) => return self.open_own_repositories().await,
         };
         let remote_target = destination.as_ref().and_then(BackupDestination::remote_target);
         let private_key = location.key.clone().unwrap_or_default();
@@ -162,7 +155,7 @@ impl BackupManager {
     }
 
     /// Reports an unusable remote target with its cause. restic would retry for up to 15 minutes.
-    async fn ensure_remote_is_reachable(&self, target: &BackupTarget) -> Result<(), BackupError> {
+    pub(super) async fn ensure_remote_is_reachable(&self, target: &BackupTarget) -> Result<(), BackupError> {
         match target {
             BackupTarget::Remote { .. } | BackupTarget::Locked { .. } => {
                 self.ensure_repository_exists(target).await
@@ -272,12 +265,15 @@ impl BackupManager {
         if restore.source.is_none()
             && matches!(
                 result,
-                Err(BackupError::Restic { .. } | BackupError::Damaged { .. })
+                Err(BackupError::Unreadable { .. } | BackupError::Damaged { .. })
             )
         {
             self.suspect_damage();
         }
+        self.streams.wake.notify_one();
         if result.is_err() {
+            self.streams.hand_over(None);
+            self.instances.reconciler.boot_order().withdraw(id);
             self.roll_back_displacement(id).await;
             self.replication.replicas.remove(id).await?;
         }
@@ -291,15 +287,12 @@ impl BackupManager {
         marker_dir: &Path,
     ) -> Result<(), BackupError> {
         let (id, backup) = (restore.id, &restore.backup);
-        let (target, repository) = if let Some(RestoreSource { target, password }) = &restore.source {
-            (target.clone(), self.repository(target, password.clone()))
-        } else {
-            let setup = self.current_setup().ok_or(BackupError::NoBackups)?;
-            (setup.target, setup.repository)
-        };
-        self.wait_for_repository(&target).await;
-        self.ensure_remote_is_reachable(&target).await?;
-        let contents = BackupContents::read(&repository, backup).await?;
+        let source = self.source_for(restore)?;
+        self.wait_for_repository(&source.target).await;
+        self.ensure_remote_is_reachable(&source.target).await?;
+        let repository = self.repository(&source.target, source.password.clone());
+        let contents = Arc::new(BackupContents::read(&repository, backup).await?);
+
         let manifest = parse_manifest(&contents.offer)?;
         check_kind_of_host(&self.instances, &manifest)?;
         let name = self.claim_name(restore, &manifest.spec).await?;
@@ -317,37 +310,71 @@ impl BackupManager {
         let prepare =
             move || create_private_dir(&marker).and_then(|()| store.prepare_for_backup(id, &chosen));
         let layout = spawn_blocking_thread(prepare).await??;
-        let dirs_for = |name: &str| layout.dirs_for(&contents.offer, name);
-        contents.unpack(dirs_for, &self.restore_progress).await?;
+
+        let local = self.replication.local_image_files().await?;
+        let request = UnpackRequest {
+            source: &source,
+            backup,
+            contents: &contents,
+            manifest: &manifest,
+            layout: &layout,
+            local: &local,
+            // A disk goes to Ceph as a whole.
+            may_stream: runs_on_qemu(&manifest) && on_ceph.is_empty(),
+        };
+        let stream = Box::pin(self.unpack_for_start(request)).await?;
 
         // With `shared`, the instance would start from its current disks on that storage instead of from the backup.
         let mut offer = ReplicaOffer {
             shared: None,
-            ..contents.offer
+            ..contents.offer.clone()
         };
+        if stream.is_some() {
+            offer.retain_images(|_| false);
+        }
         raise_epoch(&mut offer, restore.epoch_floor);
         if let Some(stored) = offer.instance.pointer_mut("/spec/name") {
             *stored = name.into();
         }
-        let (store, new_name, bases) = (
-            self.replication.replicas.clone(),
-            restore.new_name.clone(),
-            self.replication.local_image_files().await?,
-        );
+        let (store, new_name) = (self.replication.replicas.clone(), restore.new_name.clone());
         let backup = backup.clone();
         let stored = spawn_blocking_thread(move || {
-            store.import_backup(id, &backup, offer, storages, new_name.as_deref(), &bases)
+            store.import_backup(
+                id,
+                (&backup, stream),
+                offer,
+                storages,
+                new_name.as_deref(),
+                &local,
+            )
         });
         stored.await??;
         self.upload_to_ceph(id, on_ceph).await?;
         drop(replica_guard);
+
+        self.streams.hand_over(stream.map(|stream| (stream, contents)));
+        self.promote_restored(restore, &manifest.spec).await
+    }
+
+    /// Makes an instance of the restored replica, in place of the existing one.
+    async fn promote_restored(
+        &self,
+        restore: &PendingRestore,
+        spec: &InstanceSpec,
+    ) -> Result<(), BackupError> {
+        let id = restore.id;
         if restore.new_name.is_none() {
             self.displace_existing(id).await?;
         }
+
         let start = match restore.new_name {
-            Some(_) => can_disconnect(&manifest.spec),
+            Some(_) => can_disconnect(spec),
             None => !restore.preserve_run_state || self.was_running(id),
         };
+        if restore.preserve_run_state && start {
+            self.instances.reconciler.boot_order().join(id, spec.autostart);
+        }
+
         let promoted = self
             .replication
             .promote_replica(id, PromoteReplica::for_failover(start))
@@ -365,6 +392,18 @@ impl BackupManager {
         }
         promoted?;
         Ok(())
+    }
+
+    fn source_for(&self, restore: &PendingRestore) -> Result<RestoreSource, BackupError> {
+        if let Some(source) = &restore.source {
+            return Ok(source.clone());
+        }
+
+        let setup = self.current_setup().ok_or(BackupError::NoBackups)?;
+        Ok(RestoreSource {
+            target: setup.target,
+            password: setup.repository.password,
+        })
     }
 
     /// Checks the quota of the instance's owner. Unpacking can take hours, so nothing stays reserved. The recovery of

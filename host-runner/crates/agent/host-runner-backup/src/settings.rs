@@ -1,4 +1,4 @@
-//! What a host stores about its own repository: the target, the password and the state of each instance.
+//! What a host stores about its own repositories: their password, and the target and state of each.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub struct InstanceBackupState {
     /// Total size of this backup.
     #[serde(default)]
     pub size: Mib,
-    /// Whether another backup was requested since.
+    /// Whether a user has requested another backup since.
     #[serde(default)]
     pub is_due: bool,
     /// Whether the repository was repaired since the last backup.
@@ -60,7 +60,7 @@ impl InstanceBackupState {
     }
 }
 
-/// Where a host's repository is, and the key that opens it without the host.
+/// Where one of a host's repositories is, and the key that opens it without the host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TargetConfig {
     pub destination: BackupDestination,
@@ -83,34 +83,103 @@ pub struct PoolBackupTargets {
     pub targets: Vec<TargetConfig>,
 }
 
-/// The contents of `backups.json`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct BackupSettings {
-    version: u32,
-    /// The own settings that a release up to 0.4.0 has stored. They [become the host's job](crate::host_job).
-    #[serde(rename = "keep")]
-    pub unconverted: Option<BackupConfig>,
-    /// The target that was set up for the jobs. `None` if the host makes no backups.
-    #[serde(default, rename = "job_target")]
-    pub target: Option<TargetConfig>,
-    /// The repository password. It is retained while backups are disabled, so that they can be enabled again.
-    pub password: String,
+/// What a host remembers of one of its repositories.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RepositoryState {
     /// Whether the target shared a file system with the state directory at the last write.
     #[serde(default)]
     pub is_on_own_disk: bool,
-    /// When backups to the current target were enabled.
+    /// When backups to the target were enabled.
     #[serde(rename = "begun_at")]
     pub enabled_at: Timestamp,
     #[serde(rename = "tidied_at")]
     pub pruned_at: Timestamp,
     #[serde(rename = "stands")]
     pub instances: BTreeMap<Uuid, InstanceBackupState>,
-    #[serde(rename = "returning", default)]
-    pub restore_queue: Vec<PendingRestore>,
     #[serde(default)]
     pub integrity: IntegrityState,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+}
+
+/// A repository that a host has set up for its jobs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct OwnRepository {
+    pub config: TargetConfig,
+    pub state: RepositoryState,
+}
+
+/// The contents of `backups.json`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredSettings", into = "StoredSettings")]
+pub struct BackupSettings {
+    /// The own settings that a release up to 0.4.0 has stored. They [become the host's job](crate::host_job).
+    pub unconverted: Option<BackupConfig>,
+    /// One for each target, in the order in which they were set up.
+    pub repositories: Vec<OwnRepository>,
+    /// The password of all repositories. It is retained while backups are disabled, so that they can be enabled again.
+    pub password: String,
+    pub restore_queue: Vec<PendingRestore>,
     pub pool_backup: Option<PoolBackupTargets>,
+}
+
+/// The first repository is where releases up to 0.4.0 have their only one, so such an agent can be put back.
+#[derive(Serialize, Deserialize)]
+struct StoredSettings {
+    version: u32,
+    keep: Option<BackupConfig>,
+    #[serde(default)]
+    job_target: Option<TargetConfig>,
+    password: String,
+    #[serde(flatten)]
+    first_state: RepositoryState,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    other_repositories: Vec<OwnRepository>,
+    #[serde(default)]
+    returning: Vec<PendingRestore>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pool_backup: Option<PoolBackupTargets>,
+}
+
+impl From<StoredSettings> for BackupSettings {
+    fn from(stored: StoredSettings) -> Self {
+        // The repository of the own settings is set up already. It keeps its state, so nothing is backed up anew.
+        let of_own_settings = stored.keep.as_ref().map(|config| TargetConfig {
+            destination: config.destination(),
+            recovery_key: config.recovery_key.clone(),
+        });
+        let state = stored.first_state;
+        let first = of_own_settings
+            .or(stored.job_target)
+            .map(|config| OwnRepository { config, state });
+
+        Self {
+            unconverted: stored.keep,
+            repositories: first.into_iter().chain(stored.other_repositories).collect(),
+            password: stored.password,
+            restore_queue: stored.returning,
+            pool_backup: stored.pool_backup,
+        }
+    }
+}
+
+impl From<BackupSettings> for StoredSettings {
+    fn from(settings: BackupSettings) -> Self {
+        let mut repositories = settings.repositories.into_iter();
+        let (job_target, first_state) = repositories
+            .next()
+            .map(|first| (first.config, first.state))
+            .unzip();
+
+        Self {
+            version: VERSION,
+            keep: settings.unconverted,
+            job_target,
+            password: settings.password,
+            first_state: first_state.unwrap_or_default(),
+            other_repositories: repositories.collect(),
+            returning: settings.restore_queue,
+            pool_backup: settings.pool_backup,
+        }
+    }
 }
 
 impl BackupSettings {
@@ -125,31 +194,52 @@ impl BackupSettings {
     /// Stands in while the real settings are unreadable. It has no password, and is never saved.
     pub fn placeholder() -> Self {
         Self {
-            version: VERSION,
             unconverted: None,
-            target: None,
+            repositories: Vec::new(),
             password: String::new(),
-            is_on_own_disk: false,
-            enabled_at: now(),
-            pruned_at: now(),
-            instances: BTreeMap::new(),
             restore_queue: Vec::new(),
-            integrity: IntegrityState::default(),
             pool_backup: None,
         }
     }
 
     /// Returns the part that cannot be recreated, without history or work in progress.
     pub fn configuration(&self) -> Self {
+        let without_history = |repository: &OwnRepository| OwnRepository {
+            config: repository.config.clone(),
+            // Without the time of a prune, a check is due as soon as this copy is used.
+            state: RepositoryState {
+                enabled_at: repository.state.enabled_at,
+                ..RepositoryState::default()
+            },
+        };
+
         Self {
             unconverted: self.unconverted.clone(),
-            target: self.target.clone(),
+            repositories: self.repositories.iter().map(without_history).collect(),
             password: self.password.clone(),
-            enabled_at: self.enabled_at,
-            // Makes a check due as soon as this copy is used.
-            pruned_at: Timestamp::default(),
             ..Self::placeholder()
         }
+    }
+
+    pub fn state_at(&self, target: &BackupDestination) -> Option<&RepositoryState> {
+        let mut repositories = self.repositories.iter();
+        let repository = repositories.find(|repository| repository.config.destination == *target)?;
+        Some(&repository.state)
+    }
+
+    pub fn repository_at_mut(&mut self, target: &BackupDestination) -> Option<&mut OwnRepository> {
+        let mut repositories = self.repositories.iter_mut();
+        repositories.find(|repository| repository.config.destination == *target)
+    }
+
+    pub fn instance_at(&self, target: &BackupDestination, id: Uuid) -> Option<&InstanceBackupState> {
+        self.state_at(target)?.instances.get(&id)
+    }
+
+    /// Returns an instance's state in each repository that has one.
+    pub fn states_of(&self, id: Uuid) -> impl Iterator<Item = &InstanceBackupState> {
+        let repositories = self.repositories.iter();
+        repositories.filter_map(move |repository| repository.state.instances.get(&id))
     }
 }
 

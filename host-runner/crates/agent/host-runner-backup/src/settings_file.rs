@@ -68,6 +68,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::settings::{OwnRepository, RepositoryState, TargetConfig};
 
     fn saved_settings() -> (tempfile::TempDir, SettingsFile, BackupSettings) {
         let dir = tempfile::tempdir().unwrap();
@@ -85,6 +86,31 @@ mod tests {
     }
 
     #[test]
+    fn first_of_several_repositories_is_where_0_4_0_reads_it() {
+        let (dir, file, mut settings) = saved_settings();
+        for (folder, sequence) in [("/a", 1), ("/b", 2)] {
+            let mut state = RepositoryState::default();
+            state.instances.entry(uuid::Uuid::nil()).or_default().sequence = sequence;
+            let config = TargetConfig::from_job(&crate::job_rules::tests::job(1, folder));
+            settings.repositories.push(OwnRepository { config, state });
+        }
+        file.save(&settings).unwrap();
+        assert_eq!(file.load().unwrap(), settings);
+
+        let stored: serde_json::Value =
+            serde_json::from_slice(&fs::read(dir.path().join(FILE)).unwrap()).unwrap();
+        assert_eq!(stored["job_target"]["destination"]["folder"], "/a");
+        assert_eq!(stored["stands"][uuid::Uuid::nil().to_string()]["sequence"], 1);
+
+        fs::remove_file(dir.path().join(FILE)).unwrap();
+        assert_eq!(
+            file.load().unwrap().repositories.len(),
+            2,
+            "the spare copy has both"
+        );
+    }
+
+    #[test]
     fn corruption_never_yields_a_new_password() {
         let (dir, file, settings) = saved_settings();
         fs::write(dir.path().join(FILE), "{").unwrap();
@@ -98,7 +124,8 @@ mod tests {
     #[test]
     fn loads_file_that_predates_integrity_checks() {
         let dir = tempfile::tempdir().unwrap();
-        let released = r#"{"version": 1, "keep": null, "password": "secret", "begun_at": "2026-12-20T08:00:00Z",
+        let released = r#"{"version": 1, "password": "secret",
+            "keep": {"folder": "/mnt/nas", "every_hours": 24, "daily": 7, "weekly": 0, "monthly": 0, "recovery_key": "key"}, "begun_at": "2026-12-20T08:00:00Z",
             "tidied_at": "2026-12-20T08:00:00Z", "known": null, "is_on_own_disk": false,
             "stands": {"0198c0de-0000-7000-8000-000000000001": {"taken_at": null, "added": 1, "size": 2, "is_due": true, "problem": null}},
             "returning": [{"id": "0198c0de-0000-7000-8000-000000000001", "name": "web", "backup": "c0ffee", "source": null, "new_name": null,
@@ -108,7 +135,7 @@ mod tests {
         assert_eq!(
             (
                 settings.password.as_str(),
-                settings.instances.len(),
+                settings.repositories[0].state.instances.len(),
                 settings.restore_queue.len()
             ),
             ("secret", 1, 1)

@@ -1,4 +1,4 @@
-//! Reports backups and restores to the task log, and retries them one at a time.
+//! Reports backups and restores to the task log, and retries the restores.
 
 use std::time::Duration;
 
@@ -19,37 +19,6 @@ pub(super) fn backup_task(record: &InstanceRecord) -> TaskSpec {
 }
 
 impl BackupManager {
-    /// Retries all failed backups without waiting for the retry delay.
-    pub fn retry_failed_backups(&self) -> Result<(), BackupError> {
-        self.update_settings(|settings| {
-            for state in settings.instances.values_mut() {
-                state.is_due |= state.last_error.is_some();
-            }
-        })?;
-        self.cancel_retry_delays();
-        Ok(())
-    }
-
-    /// Queues an immediate backup of one instance.
-    ///
-    /// # Errors
-    /// Fails if the instance is not backed up by this host, or if the request cannot be persisted.
-    pub async fn retry_backup(&self, id: Uuid) -> Result<(), ApiError> {
-        let record = self.instances.registry.get(id).await;
-        let Some(record) = record.filter(|record| self.schedules().covers(record)) else {
-            let message =
-                "cannot retry the backup: this host no longer backs up the instance; dismiss the task";
-            return Err(ApiError::new(ErrorCode::BackupFailed, message));
-        };
-        self.instances.task_log.expect_start(backup_task(&record).key);
-        self.update_settings(|settings| settings.instances.entry(id).or_default().is_due = true)
-            .map_err(|error| error.to_api())?;
-        lock(&self.backup_failed_at).remove(&id);
-        self.cancel_target_retry_delay();
-        self.wake_backups.notify_one();
-        Ok(())
-    }
-
     /// Queues the failed restore of one instance again.
     ///
     /// # Errors

@@ -17,15 +17,11 @@ fn rule(field: &'static str, rule: &str) -> Result<(), BackupError> {
 }
 
 pub fn validate_retention(retention: BackupRetention) -> Result<(), BackupError> {
-    let retention = [retention.daily, retention.weekly, retention.monthly];
-    if retention
-        .iter()
-        .any(|retention| *retention > BACKUP_RETENTION_MAX)
-        || retention == [0; 3]
-    {
+    let counts = retention.counts();
+    if counts.iter().any(|count| *count > BACKUP_RETENTION_MAX) || counts == [0; 5] {
         return rule(
             "daily",
-            "retention, like weekly and monthly, must be at most 1,000, and at least one of the three must be non-zero",
+            "retention, like last, hourly, weekly and monthly, must be at most 1,000, and at least one of them must be non-zero",
         );
     }
     Ok(())

@@ -1,26 +1,27 @@
-//! The backup worker: backs up due instances one at a time, checks the repository and prunes old
+//! The backup worker: backs up due instances one at a time, checks the repositories and prunes old
 //! backups.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use api::{BackupProgress, Mib, TaskKind, TaskStepKind, Timestamp};
+use api::{BackupDestination, BackupProgress, Mib, TaskKind, TaskStepKind, Timestamp};
+use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::diagnostics::indicates_damage;
 use super::job_rules::Schedules;
 use super::queue::DueBackup;
+use super::repositories::PruneFailure;
 use super::restic::{BackupRequest, BackupStamp};
 use super::sequence;
-use super::settings::{InstanceBackupState, has_elapsed};
+use super::settings::has_elapsed;
 use super::tasks::backup_task;
-use super::{BackupError, BackupManager, BackupSetup, PruneFailure, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
+use super::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 use crate::compute::error::InstanceError;
 use crate::replication::{BACKUP_METADATA_FILE, PinnedCheckpoint, ReplicationError};
 use crate::state::db::InstanceRecord;
@@ -54,7 +55,7 @@ impl BackupManager {
                 while schedule.next_pass_or(self.wake_backups.notified()).await {
                     Box::pin(self.run_once()).await;
 
-                    // Without its settings, this host cannot tell which repository it is writing to.
+                    // Without its settings, this host cannot tell which repositories it is writing to.
                     if self.ensure_settings_are_readable().is_ok() {
                         Box::pin(self.maintain_repositories()).await;
                     }
@@ -70,6 +71,7 @@ impl BackupManager {
                 () = Box::pin(self.run_target_locks(&cancel)) => {}
                 () = Box::pin(self.run_rekeying(&cancel)) => {}
                 () = self.run_restore_queue() => {}
+                () = self.run_restore_streams(&cancel) => {}
             }
         })
     }
@@ -85,18 +87,21 @@ impl BackupManager {
         }
 
         self.observe_clock();
-        self.reconcile_job_target().await;
+        self.reconcile_targets().await;
         let schedules = self.schedules();
         self.drop_stale_state(&schedules).await;
         self.update_runs().await;
         self.fail_runs_without_target(&schedules).await;
-        let Some(setup) = self.current_setup() else {
+        self.end_withdrawn_requests().await;
+
+        let setups = self.setups();
+        let Some(schedules) = setups.first().map(|setup| &setup.schedules) else {
             return;
         };
         tokio::select! {
-            () = self.wait_for_repository(&setup.target) => {}
+            _ = join_all(setups.iter().map(|setup| self.wait_for_repository(&setup.target))) => {}
             () = self.wake_backups.notified() => {
-                // The target may have been changed; start a new pass.
+                // The targets may have been changed; start a new pass.
                 self.wake_backups.notify_one();
                 return;
             }
@@ -104,62 +109,83 @@ impl BackupManager {
 
         // Backups come first, because a check or a prune can take hours.
         self.update_listings().await;
-        self.back_up_due(&setup).await;
+        Box::pin(self.back_up_due(schedules)).await;
 
-        // The backups after a repair store again what was lost, which can make older ones whole.
-        if self.is_current(&setup) && self.check_if_due(&setup).await {
-            self.back_up_due(&setup).await;
-        }
+        for setup in &setups {
+            // The backups after a repair store again what was lost, which can make older ones whole.
+            if self.is_current(setup) && self.check_if_due(setup).await {
+                Box::pin(self.back_up_due(schedules)).await;
+            }
 
-        // The assessment names the backups that are still damaged, and those keep the prune from running.
-        if self.is_current(&setup) {
-            self.assess_if_due(&setup).await;
-            self.prune_if_due(&setup).await;
+            // The assessment names the backups that are still damaged, and those keep the prune from running.
+            if self.is_current(setup) {
+                self.assess_if_due(setup).await;
+                self.prune_if_due(setup).await;
+            }
         }
     }
 
     /// Returns whether the configuration is unchanged since `setup` was read.
     fn is_current(&self, setup: &BackupSetup) -> bool {
-        self.current_setup().is_some_and(|current| {
-            current.schedules == setup.schedules && current.target_config == setup.target_config
-        })
+        self.schedules() == setup.schedules && self.target_configs().contains(&setup.target_config)
     }
 
-    async fn back_up_due(&self, setup: &BackupSetup) {
-        let due = self.due_backups(setup).await;
-        if due.is_empty() {
-            return;
-        }
+    /// Makes the backups that are due, for as long as the jobs are `schedules`.
+    async fn back_up_due(&self, schedules: &Schedules) {
+        let mut queue = self.due_backups().await;
         let has_arrived =
             |backup: &DueBackup| backup.record.intent.epoch > 0 && !self.has_backup(backup.record.id);
-        if due.iter().any(has_arrived) {
+        if queue.iter().any(has_arrived) {
             // The former host's last backup determines the repository and the sequence number.
             Box::pin(self.fetch_catalogs(&self.peers())).await;
         }
-        let requests = self.run_requests.load(Ordering::Relaxed);
-        // Probe the target once for all instances: on a hung share, each probe can block a thread.
-        let availability = self.ensure_repository_exists(&setup.target).await;
-        if availability.is_ok()
-            && let Err(error) = Box::pin(self.refresh_recovery_files(setup)).await
-        {
-            // The backup itself reports a target that takes no writes.
+
+        let mut probed = BTreeSet::new();
+        let mut attempted: Vec<DueBackup> = Vec::new();
+        while self.schedules() == *schedules {
+            // A user's request does not wait for the rest of a run.
+            let mut due = self.due_backups().await.into_iter();
+            let requested =
+                due.find(|due| due.is_requested && !attempted.iter().any(|done| done.is_same(due)));
+            let Some(backup) = requested.or_else(|| queue.first().cloned()) else {
+                return;
+            };
+            queue.retain(|queued| !queued.is_same(&backup));
+            attempted.push(backup.clone());
+
+            let Some(setup) = self.setup_at(&backup.target) else {
+                continue;
+            };
+            self.activity_at(&backup.target, |activity| activity.new_requests.clear());
+
+            // Probe a target once for all instances: on a hung share, each probe can block a thread.
+            if !probed.contains(&backup.target)
+                && let Err(error) = Box::pin(self.prepare_for_backups(&setup)).await
+            {
+                let others: Vec<DueBackup>;
+                (others, queue) = queue
+                    .into_iter()
+                    .partition(|queued| queued.target == backup.target);
+                for failed in std::iter::once(&backup).chain(&others) {
+                    self.record_result(failed, Err(&error));
+                    (self.instances.task_log).fail(backup_task(&failed.record), error.to_api());
+                }
+                continue;
+            }
+
+            probed.insert(backup.target.clone());
+            Box::pin(self.back_up(&backup, &setup)).await;
+        }
+    }
+
+    async fn prepare_for_backups(&self, setup: &BackupSetup) -> Result<(), BackupError> {
+        self.ensure_repository_exists(&setup.target).await?;
+
+        // The backup itself reports a target that takes no writes.
+        if let Err(error) = self.refresh_recovery_files(setup).await {
             tracing::warn!(%error, "cannot store the repository's password for the recovery key");
         }
-
-        for backup in due {
-            if !self.is_current(setup) {
-                return;
-            }
-            match &availability {
-                Ok(()) => Box::pin(self.back_up(&backup, setup)).await,
-                Err(error) => {
-                    self.record_result(&backup, Err(error), requests);
-                    self.instances
-                        .task_log
-                        .fail(backup_task(&backup.record), error.to_api());
-                }
-            }
-        }
+        Ok(())
     }
 
     /// Makes sure that this host's recovery key opens what it is about to write. A pool that the host has left may have
@@ -177,26 +203,33 @@ impl BackupManager {
     /// Drops the state of instances that were deleted or migrated away, and clears the errors of instances
     /// that are no longer selected, or have been on another host since.
     async fn drop_stale_state(&self, schedules: &Schedules) {
-        let registry = &self.instances.registry;
-        let keeps_error = |records: &InstanceRecords| -> BTreeMap<Uuid, bool> {
-            let states = &lock(&self.settings).instances;
-            let has_stayed =
-                |record: &InstanceRecord| states.get(&record.id).is_none_or(|state| state.is_of(record));
-            (records.values())
-                .map(|record| (record.id, schedules.covers(record) && has_stayed(record)))
-                .collect()
+        // Each entry has the target, the instance, and whether that has gone.
+        let find_stale = |records: &InstanceRecords| {
+            let mut stale: Vec<(BackupDestination, Uuid, bool)> = Vec::new();
+            for repository in &lock(&self.settings).repositories {
+                let target = &repository.config.destination;
+                for (id, state) in &repository.state.instances {
+                    let record = records.get(id);
+                    let keeps_error = record.is_some_and(|record| {
+                        state.is_of(record)
+                            && schedules
+                                .active_jobs(record)
+                                .any(|job| job.spec.target == *target)
+                    });
+                    if record.is_none() || (state.last_error.is_some() && !keeps_error) {
+                        stale.push((target.clone(), *id, record.is_none()));
+                    }
+                }
+            }
+            stale
         };
-        let keeps_error = registry.read(keeps_error).await;
-        let is_stale = |(id, state): (&Uuid, &InstanceBackupState)| match keeps_error.get(id) {
-            Some(keeps_error) => !keeps_error && state.last_error.is_some(),
-            None => true,
-        };
-        if lock(&self.settings).instances.iter().any(is_stale) {
-            lock(&self.backup_failed_at).retain(|id, _| keeps_error.get(id) == Some(&true));
-            self.update_settings_or_log(|settings| {
-                settings.instances.retain(|id, _| keeps_error.contains_key(id));
-                let states = settings.instances.iter_mut();
-                for (_, state) in states.filter(|(id, _)| keeps_error.get(id) == Some(&false)) {
+
+        for (target, id, has_gone) in self.instances.registry.read(find_stale).await {
+            self.activity_at(&target, |activity| activity.backup_failed_at.remove(&id));
+            self.update_state_at(&target, |repository| {
+                if has_gone {
+                    repository.instances.remove(&id);
+                } else if let Some(state) = repository.instances.get_mut(&id) {
                     (state.last_error, state.epoch) = (None, None);
                 }
             });
@@ -207,7 +240,6 @@ impl BackupManager {
         let (record, target) = (&backup.record, &setup.target);
         let (id, name) = (record.id, record.spec.name.clone());
         self.set_progress(&name, None);
-        let requests = self.run_requests.load(Ordering::Relaxed);
         let (log, task) = (&self.instances.task_log, TaskKey::for_id(TaskKind::Backup, id));
         let cancel = log.start(backup_task(record));
         log.progress(&task, TaskStepKind::Snapshot, None, None);
@@ -227,36 +259,37 @@ impl BackupManager {
         };
         let is_on_own_disk = result.is_ok() && self.is_on_own_disk(target).await;
         *lock(&self.backup_progress) = None;
-        // A target that was chosen during the backup does not have it.
-        if (self.current_setup()).is_none_or(|current| current.target == *target) {
-            if result.is_ok() {
+
+        // A job that has got another target during the backup does not have it there.
+        if self.has_repository_at(&backup.target) {
+            if result.is_ok()
+                && let Some(repository) = lock(&self.settings).repository_at_mut(&backup.target)
+            {
                 // A different disk may have been mounted at the target since backups were enabled.
-                lock(&self.settings).is_on_own_disk = is_on_own_disk;
+                repository.state.is_on_own_disk = is_on_own_disk;
             }
             if !is_withdrawn {
-                self.record_result(backup, result.as_ref().copied(), requests);
+                self.record_result(backup, result.as_ref().copied());
             }
             if matches!(&result, Err(BackupError::Restic { reason }) if indicates_damage(reason)) {
-                self.suspect_damage();
+                self.suspect_damage_at(&backup.target);
             }
         }
         // Last, because recording the result would undo a retry of the task.
         log.finish(&task, outcome);
     }
 
-    /// Records the result of a backup. `requests` is the number of manual requests when it began.
-    fn record_result(
-        &self,
-        backup: &DueBackup,
-        result: Result<CompletedBackup, &BackupError>,
-        requests: u64,
-    ) {
-        let id = backup.record.id;
+    fn record_result(&self, backup: &DueBackup, result: Result<CompletedBackup, &BackupError>) {
+        let (id, target) = (backup.record.id, &backup.target);
         // Before the run shows as finished: its copy must not seem to have the backup already, and a request that
         // answers its failure must find the retry delay to cancel.
         if let Err(error) = result {
             tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "backup failed");
-            lock(&self.backup_failed_at).insert(id, Instant::now());
+            self.activity_at(target, |activity| {
+                if !activity.new_requests.contains(&id) {
+                    activity.backup_failed_at.insert(id, Instant::now());
+                }
+            });
         } else {
             self.offsite.note_backup(backup.run.map(|run| run.job));
         }
@@ -267,8 +300,8 @@ impl BackupManager {
             self.run_store
                 .update(|history| history.finish(run, id, outcome, now()));
         }
-        self.update_settings_or_log(|settings| {
-            let state = settings.instances.entry(id).or_default();
+        self.update_state_at(target, |repository| {
+            let state = repository.instances.entry(id).or_default();
             state.epoch = Some(backup.record.intent.epoch);
             match result {
                 Ok(CompletedBackup {
@@ -278,16 +311,17 @@ impl BackupManager {
                     size,
                 }) => {
                     // The backup may have stored data that older backups were missing.
-                    settings.integrity.needs_assessment |= state.needs_full_read;
+                    repository.integrity.needs_assessment |= state.needs_full_read;
                     (state.newest_at, state.sequence) = (Some(taken_at), sequence);
                     (state.added, state.size, state.needs_full_read) = (added, size, false);
-                    state.last_error = settings.integrity.unrepaired_damage().map(|error| error.to_api());
+                    state.last_error = repository
+                        .integrity
+                        .unrepaired_damage()
+                        .map(|error| error.to_api());
                 }
                 Err(error) => state.last_error = Some(error.to_api()),
             }
-            let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
-            // The backup after a repair stays due until it succeeds.
-            state.is_due = is_requested_again || state.needs_full_read;
+            state.is_due = self.activity_at(target, |activity| activity.new_requests.contains(&id));
         });
     }
 
@@ -330,19 +364,19 @@ impl BackupManager {
         })
         .await??;
         let (staged, _checkpoint) = staged;
-        let state = lock(&self.settings)
-            .instances
-            .get(&id)
-            .cloned()
-            .unwrap_or_default();
-        let sequence = sequence::next(state.sequence.max(self.catalog.last_sequence()), now());
+        let state = lock(&self.settings).instance_at(&backup.target, id).cloned();
+        let last_own = lock(&self.settings)
+            .states_of(id)
+            .map(|state| state.sequence)
+            .max();
+        let sequence = sequence::next(last_own.unwrap_or(0).max(self.catalog.last_sequence()), now());
         let request = BackupRequest {
             owner: backup.owner,
             instance: id,
             name,
             hostname: &self.host_info.current().hostname,
             dirs: &staged.dirs,
-            is_full_read: state.needs_full_read,
+            is_full_read: state.is_some_and(|state| state.needs_full_read),
             stamp: BackupStamp {
                 epoch: backup.record.intent.epoch,
                 sequence,
@@ -400,8 +434,10 @@ impl BackupManager {
         }
     }
 
-    pub(super) fn is_prune_due(&self) -> bool {
-        has_elapsed(lock(&self.settings).pruned_at, PRUNE_INTERVAL_MS)
+    pub(super) fn is_prune_due(&self, target: &BackupDestination) -> bool {
+        let state = self.state_at(target);
+        let can_resume = self.can_resume_expiry(target) && !state.integrity.blocks_pruning();
+        has_elapsed(state.pruned_at, PRUNE_INTERVAL_MS) || can_resume
     }
 
     /// Returns whether the jobs are unchanged after asking all peers. A host that was offline must not prune with
@@ -420,11 +456,12 @@ impl BackupManager {
 
     /// Applies the retention policies if a prune is due.
     async fn prune_if_due(&self, setup: &BackupSetup) {
+        let target = setup.destination();
+
         // Only a check shows that the backups that stay can take the place of those that go.
-        let is_due = self.is_prune_due() && self.was_checked_recently();
-        let is_backing_off = lock(&self.prune_failure)
-            .as_ref()
-            .is_some_and(|failure| failure.at.elapsed() < RETRY_DELAY);
+        let is_due = self.is_prune_due(target) && self.was_checked_recently(target);
+        let failure = self.activity_at(target, |activity| activity.prune_failure.clone());
+        let is_backing_off = failure.is_some_and(|failure| failure.at.elapsed() < RETRY_DELAY);
         if !is_due || is_backing_off || !self.confirm_policies(setup).await {
             return;
         }
@@ -436,7 +473,7 @@ impl BackupManager {
 
         // Retention could drop an intact backup in favour of a damaged one. The day still counts as pruned, because the
         // daily check is timed by it.
-        let is_blocked = lock(&self.settings).integrity.blocks_pruning();
+        let is_blocked = self.state_at(target).integrity.blocks_pruning();
         let result = if is_blocked {
             tracing::warn!("not pruning old backups while damaged ones exist");
             Ok(())
@@ -447,28 +484,31 @@ impl BackupManager {
         match result {
             // Recorded last, so that a prune that is killed is repeated.
             Ok(()) => {
-                *lock(&self.prune_failure) = None;
-                self.update_settings_or_log(|settings| settings.pruned_at = now());
+                self.activity_at(target, |activity| activity.prune_failure = None);
+                self.update_state_at(target, |state| state.pruned_at = now());
             }
             // Another host is writing a backup. That is no failure, and the next pass tries again.
             Err(error) if error.is_locked() => {}
-            Err(error) => self.record_prune_failure(&error),
+            Err(error) => self.record_prune_failure(target, &error),
         }
     }
 
-    fn record_prune_failure(&self, error: &BackupError) {
+    fn record_prune_failure(&self, target: &BackupDestination, error: &BackupError) {
         tracing::warn!(
             error = error as &dyn std::error::Error,
             "cannot prune old backups"
         );
 
-        let mut failure = lock(&self.prune_failure);
-        *failure = Some(PruneFailure {
-            at: Instant::now(),
-            attempts: failure
+        self.activity_at(target, |activity| {
+            let earlier = activity
+                .prune_failure
                 .as_ref()
-                .map_or(1, |previous| previous.attempts.saturating_add(1)),
-            error: error.to_api(),
+                .map_or(0, |failure| failure.attempts);
+            activity.prune_failure = Some(PruneFailure {
+                at: Instant::now(),
+                attempts: earlier.saturating_add(1),
+                error: error.to_api(),
+            });
         });
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use api::{
-    ApiError, BackupExpiry, BackupJobSpec, BackupRun, BackupStatus, OffsiteCopy, PoolRestoreRequest,
-    RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList, RestoreTest, Schedule,
-    SetRemoteTarget,
+    ApiError, BackupDestination, BackupExpiry, BackupJobSpec, BackupRun, BackupStatus, OffsiteCopy,
+    PoolRestoreRequest, RemoteTargetKey, RemoteTargetTest, RestoreOptions, RestorePointList, RestoreTest,
+    Schedule, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -36,6 +36,11 @@ pub enum BackupAction {
     RotateKey,
     /// Backs up every instance now.
     Run,
+    /// Backs up one of the host's instances now, to the target of any job.
+    BackUpInstance {
+        instance: Uuid,
+        target: BackupDestination,
+    },
     /// Retries the failed backups now.
     Retry,
     /// Creates or changes a job of the pool. The host tests a new target first, if it has a selected instance.
@@ -87,7 +92,7 @@ pub enum BackupAction {
     DeleteRestorePoint { backup: String },
     /// Sets and confirms the pool's expiry rule.
     SetExpiry { expiry: BackupExpiry },
-    /// Verifies all data in the repository and repairs any damage.
+    /// Verifies all data in the host's repositories and repairs any damage.
     Check,
     /// Removes backups that cannot be restored.
     RemoveDamaged,

@@ -67,6 +67,9 @@ pub(crate) async fn perform(
             return Box::pin(backup_targets::set_lock(app, context, host, id, days)).await;
         }
         BackupAction::SetOffsiteCopy { job, copy } => {
+            if let Some(copy) = &copy {
+                ensure_pool_applies(app, host, copy.retention)?;
+            }
             let change = client.set_offsite_copy(context, job, copy.as_ref());
             return backup_targets::change(app, context, host, change).await;
         }
@@ -93,6 +96,9 @@ pub(crate) async fn perform(
         BackupAction::SetExpiry { expiry } => return listed(client.set_backup_expiry(context, expiry).await),
         BackupAction::Retry => client.retry_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,
+        BackupAction::BackUpInstance { instance, target } => {
+            return back_up_instance(app, context, host, instance, target).await;
+        }
         BackupAction::Check => client.check_backups(context).await,
         BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
         BackupAction::Restore { request } => {
@@ -108,6 +114,28 @@ pub(crate) async fn perform(
         backups: Some(backups.map_err(agent_error)?),
         ..BackupActionResult::default()
     })
+}
+
+async fn back_up_instance(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    instance: Uuid,
+    target: api::BackupDestination,
+) -> Result<BackupActionResult, AppError> {
+    app.check_agent(host, api::HostInfo::check_instance_backup)?;
+
+    let request = api::StartBackup { target: Some(target) };
+    let client = app.hosts().client(host)?;
+    let started = client.start_backup(context, instance, &request).await;
+    started.map_err(|err| app.agent_error(host, err))?;
+    Ok(BackupActionResult::default())
+}
+
+/// Refuses a retention that a host would not apply in full. An agent can ask only those on the cluster network.
+fn ensure_pool_applies(app: &App, host: Uuid, retention: api::BackupRetention) -> Result<(), AppError> {
+    let check = |member| app.check_agent(member, |info, name| info.check_retention(name, retention));
+    pool_members(app, host).into_iter().try_for_each(check)
 }
 
 fn with_restore_points(list: RestorePointList) -> BackupActionResult {
@@ -176,6 +204,8 @@ async fn save_job(
 ) -> Result<BackupActionResult, AppError> {
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
+    ensure_pool_applies(app, host, spec.retention)?;
+
     let members = pool_members(app, host);
     // The edit must be based on the latest version, to win over it.
     backup_jobs::sync(app, context, &members).await;

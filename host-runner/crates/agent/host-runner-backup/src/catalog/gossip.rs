@@ -37,6 +37,7 @@ fn published_retention(job: &BackupJob) -> BackupRetention {
             daily: BACKUP_RETENTION_MAX,
             weekly: BACKUP_RETENTION_MAX,
             monthly: BACKUP_RETENTION_MAX,
+            ..job.spec.retention
         };
     }
     job.spec.retention
@@ -199,7 +200,7 @@ impl BackupManager {
         }
         for (key, old) in before.shared.repositories.iter() {
             if let Some(new) = after.shared.repositories.get(key).filter(|new| *new != old) {
-                self.react_to_listing(old, new);
+                self.react_to_listing(old, new, &after.shared);
             }
         }
         let is_new_deletion = |(id, mark): (&String, &Mark)| {
@@ -213,13 +214,20 @@ impl BackupManager {
         self.run_store.update(|history| history.continue_after(last));
     }
 
-    fn react_to_listing(&self, old: &Listing, new: &Listing) {
+    fn react_to_listing(&self, old: &Listing, new: &Listing, catalog: &Catalog) {
         let host = self.replication.host_id();
         let ids = |listing: &Listing| -> BTreeSet<String> {
             listing.backups.iter().map(|backup| backup.id.clone()).collect()
         };
-        let (old_ids, new_ids) = (ids(old), ids(new));
-        // Of two simultaneous listings, the earlier one may have won.
+        let old_ids = ids(old);
+
+        // Of two simultaneous listings, the earlier one may have won. A backup that is now listed in a copy of the
+        // repository is not missing: if both are in use, two hosts would take it from each other for ever.
+        let of_owner = catalog
+            .repositories
+            .values()
+            .filter(|listing| listing.owner == new.owner);
+        let new_ids: BTreeSet<String> = of_owner.flat_map(ids).collect();
         let is_own = |backup: &&StoredBackup| backup.stamp.map_or(old.owner, |stamp| stamp.host) == host;
         if old
             .backups

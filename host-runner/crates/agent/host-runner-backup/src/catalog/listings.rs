@@ -16,14 +16,18 @@ const SEARCH_DELAY_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const CHECK_ROTATION_DAYS: u32 = 30;
 
 impl BackupManager {
-    /// Lists this host's repository after a start or a change of its state, and any whose listing is in doubt.
+    /// Lists this host's repositories after a start or a change of their state, and any whose listing is in doubt.
     pub(crate) async fn update_listings(&self) {
         let catalog = self.catalog.store.get();
-        let own = self.current_setup().map(|setup| self.own_listing(&setup));
+        let own: Vec<Listing> = self
+            .setups()
+            .iter()
+            .map(|setup| self.own_listing(setup))
+            .collect();
         let mut due = Vec::new();
         {
             let mut relist_at = lock(&self.catalog.relist_at);
-            if let Some(own) = &own {
+            for own in &own {
                 let known = catalog.shared.repositories.get(&own.key());
                 let at = relist_at.entry(own.key()).or_insert(Some(Instant::now()));
                 if at.is_none() && known.is_none_or(|known| known.without_backups() != *own) {
@@ -31,7 +35,7 @@ impl BackupManager {
                 }
             }
             relist_at.retain(|key, at| {
-                let own = own.as_ref().filter(|own| own.key() == *key);
+                let own = own.iter().find(|own| own.key() == *key);
                 let listing = own.or_else(|| {
                     catalog
                         .shared
@@ -109,7 +113,7 @@ impl BackupManager {
         damaged.map(problem).collect()
     }
 
-    /// Looks for the repositories of earlier targets at the jobs' target, to which they may have been copied.
+    /// Looks for the repositories of earlier targets at the jobs' targets, to which they may have been copied.
     pub(super) async fn follow_moved_repositories(&self) {
         {
             let mut last = lock(&self.catalog.last_search);

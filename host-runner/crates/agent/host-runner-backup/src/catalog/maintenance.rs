@@ -6,11 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use api::Timestamp;
+use api::{BackupDestination, Timestamp};
+use uuid::Uuid;
 
 use super::managed;
 use super::tables::{Listing, Mark};
-use crate::restic::StoredBackup;
+use crate::reading::has_hold_expired;
+use crate::restic::{ResticRepository, StoredBackup};
 use crate::retention::{self, ClockReadings, Policy};
 use crate::sys::clock::now;
 use crate::{BackupError, BackupManager, BackupSetup, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
@@ -92,7 +94,7 @@ impl BackupManager {
             .filter(|listing| listing.password.is_some())
             // A repository that has left with a removed host is that host's to prune.
             .filter(|listing| !catalog.shared.has_lost(listing, &catalog.removed_hosts))
-            // The current one has its daily prune, but a user's deletion does not wait for that.
+            // A current one has its daily prune, but a user's deletion does not wait for that.
             .filter(|listing| !self.is_own_current(listing) || !self.deleted_in(listing).is_empty())
             .cloned()
             .collect()
@@ -137,7 +139,7 @@ impl BackupManager {
     }
 
     fn sweep_scope(&self, listing: &Listing) -> SweepScope {
-        // This host's current repository is pruned after its daily check.
+        // This host's current repositories are pruned after their daily checks.
         if self.is_own_current(listing) {
             return SweepScope::DeletedOnly;
         }
@@ -157,7 +159,19 @@ impl BackupManager {
 
     /// Applies retention to this host's repository, which the caller has checked.
     pub(crate) async fn prune_own(&self, setup: &BackupSetup) -> Result<(), BackupError> {
-        self.prune(&self.own_listing(setup)).await
+        let is_cut_off = self.is_cut_off();
+        self.prune(&self.own_listing(setup)).await?;
+
+        self.activity_at(setup.destination(), |activity| {
+            activity.is_expiry_postponed = is_cut_off
+        });
+        Ok(())
+    }
+
+    /// Returns whether the last prune let nothing expire, and another one now would. A peer that is off every night
+    /// would otherwise keep all backups for ever.
+    pub(crate) fn can_resume_expiry(&self, target: &BackupDestination) -> bool {
+        self.activity_at(target, |activity| activity.is_expiry_postponed) && !self.is_cut_off()
     }
 
     async fn prune(&self, listing: &Listing) -> Result<(), BackupError> {
@@ -169,6 +183,19 @@ impl BackupManager {
         // Even if nothing was forgotten now: deletions, killed backups and a killed prune leave unused data too.
         let (_, repository) = self.open_listing(listing)?;
         self.remove_stale_locks(listing, &repository).await?;
+        self.free_unused_data(&repository).await
+    }
+
+    /// Removes the holds that have expired, and then the data that nothing refers to.
+    pub(crate) async fn free_unused_data(&self, repository: &ResticRepository) -> Result<(), BackupError> {
+        let time = self.agreed_time(&self.catalog.store.get().clock);
+        let holds = repository.holds().await?.into_iter();
+        let expired =
+            holds.filter(|(_, taken_at)| time.is_some_and(|time| has_hold_expired(*taken_at, time)));
+        let expired: Vec<String> = expired.map(|(id, _)| id).collect();
+
+        self.locks.note_removal(&expired);
+        repository.forget(&expired).await?;
         repository.prune().await
     }
 
@@ -237,7 +264,12 @@ impl BackupManager {
             return BTreeSet::new();
         }
 
-        // In a minority, this host knows the pins and the fate of its own instances only.
+        if self.is_cut_off() {
+            tracing::info!("too few hosts answer to know of all pins; old backups stay until more do");
+            return BTreeSet::new();
+        }
+
+        // Beside suspended hosts, or after it has left the pool, this host knows the fate of its own instances only.
         let mut backups = backups.to_vec();
         if !self.hears_majority() {
             let local = self.local_instances().await;
@@ -286,6 +318,17 @@ impl BackupManager {
         self.started_at.elapsed() < STARTUP_GRACE_PERIOD && !self.peers().is_empty()
     }
 
+    /// Returns whether the pool may be in use, and backups be pinned, without this host learning of it.
+    fn is_cut_off(&self) -> bool {
+        let Ok(pool) = self.host_info.cluster_config() else {
+            return true;
+        };
+
+        let is_suspended = |peer: Uuid| pool.member(peer).is_some_and(|member| member.asleep.is_some());
+        let awake = self.peers().into_iter().filter(|peer| !is_suspended(*peer));
+        is_minority(awake.map(|peer| self.is_answering(peer)))
+    }
+
     /// Returns whether this host and the peers that answer are most of the pool.
     fn hears_majority(&self) -> bool {
         let heard = lock(&self.catalog.answering).len() + 1;
@@ -293,5 +336,31 @@ impl BackupManager {
 
         // A host that has left is alone, but the pool still uses its backups.
         2 * heard > hosts && !self.catalog.store.get().scope.has_left()
+    }
+}
+
+/// Returns whether a host and those of its peers that answer are at most half of them all.
+fn is_minority(answers: impl Iterator<Item = bool>) -> bool {
+    let lead: i64 = answers
+        .map(|has_answered| if has_answered { 1 } else { -1 })
+        .sum();
+    lead < 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_is_cut_off_unless_it_hears_most_of_the_pool() {
+        for (answers, expected) in [
+            (&[][..], false),
+            (&[true], false),
+            (&[false], true),
+            (&[true, false], false),
+            (&[true, false, false], true),
+        ] {
+            assert_eq!(is_minority(answers.iter().copied()), expected, "{answers:?}");
+        }
     }
 }

@@ -36,7 +36,7 @@ use super::history::{self, HostHistory, RecordedTest};
 use super::restic::{ResticRepository, StoredBackup};
 use super::retention::{self, Verdict};
 use super::target::BackupTarget;
-use super::{BackupError, BackupManager, BackupSetup, configured_target, lock, validation};
+use super::{BackupError, BackupManager, BackupSetup, configured_target, job_rules, lock, validation};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
@@ -365,30 +365,29 @@ impl BackupManager {
     }
 
     /// Finds a backup in the catalog, and returns where its repository is and its password. Returns `None` if the
-    /// backup is unknown or in this host's current repository.
+    /// backup is unknown or in this host's only repository.
     ///
     /// # Errors
     /// Fails if the pool does not have the password.
     pub(super) fn source_of(&self, backup: &str) -> Result<Option<(BackupTarget, String)>, BackupError> {
         let catalog = self.catalog.store.get();
         let point = (catalog.restore_points(None).into_iter()).find(|(known, _)| known.id == backup);
+        let has_several = self.target_configs().len() > 1;
         let listing = point
             .map(|(_, listing)| listing)
-            .filter(|listing| !self.is_own_current(listing));
+            .filter(|listing| has_several || !self.is_own_current(listing));
         let source = listing.map(|listing| self.open_listing(listing)).transpose()?;
         Ok(source.map(|(target, repository)| (target, repository.password)))
     }
 
     fn is_own_current(&self, listing: &Listing) -> bool {
-        listing.owner == self.replication.host_id()
-            && self
-                .target_config()
-                .is_some_and(|current| current.destination == listing.destination)
+        listing.owner == self.replication.host_id() && self.has_repository_at(&listing.destination)
     }
 
-    /// Describes this host's current repository, without its backups.
+    /// Describes one of this host's current repositories, without its backups.
     fn own_listing(&self, setup: &BackupSetup) -> Listing {
-        let (owner, integrity) = (self.owner(), lock(&self.settings).integrity.clone());
+        let owner = self.owner();
+        let integrity = self.state_at(setup.destination()).integrity;
         Listing {
             owner: owner.id,
             owner_name: owner.name,
@@ -428,14 +427,8 @@ impl BackupManager {
 
     /// Returns the targets of the jobs that cover a host.
     fn job_targets_of(&self, host: Uuid) -> Vec<BackupDestination> {
-        let jobs = self
-            .jobs()
-            .jobs
-            .into_iter()
-            .filter(|job| job.spec.covers_host(host));
-        let mut targets: Vec<_> = jobs.map(|job| job.spec.target).collect();
-        targets.dedup();
-        targets
+        let jobs = self.jobs().jobs;
+        job_rules::targets_of(jobs.iter().filter(|job| job.spec.covers_host(host)))
     }
 
     /// Reads a repository's backups into the catalog. Only the worker calls this, so no older listing can overtake it.
@@ -464,7 +457,9 @@ impl BackupManager {
             None => repository.stored_backups().await?,
         };
 
-        let own = self.current_setup().map(|setup| self.own_listing(&setup));
+        let own = self
+            .setup_at(&listing.destination)
+            .map(|setup| self.own_listing(&setup));
         // The rest of the description may have changed in the meantime.
         let known = self.catalog.store.get().shared.repositories.get(&key).cloned();
         listing = own.filter(|own| own.key() == key).or(known).unwrap_or(listing);

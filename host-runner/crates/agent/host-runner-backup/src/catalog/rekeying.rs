@@ -53,10 +53,10 @@ impl BackupManager {
     /// Returns the latest replacement, unless backups were set up with another key since. Nobody may have kept its key then.
     pub(super) fn current_rotation(&self) -> Option<RecoveryKeyRotation> {
         let set = self.jobs();
-        let own = self.target_config();
+        let own = self.target_configs();
 
         let of_jobs = set.jobs.iter().map(|job| &job.recovery_key);
-        let in_use: Vec<&String> = of_jobs.chain(own.as_ref().map(|own| &own.recovery_key)).collect();
+        let in_use: Vec<&String> = of_jobs.chain(own.iter().map(|own| &own.recovery_key)).collect();
         set.key_rotation
             .filter(|rotation| in_use.is_empty() || in_use.contains(&&rotation.recovery_key))
     }

@@ -125,12 +125,11 @@ impl BackupManager {
         } = &catalog.shared;
 
         // A restore lists what the key opens at its location. Saving that would rewrite every host's copy after
-        // every backup.
-        let target = self.target_config();
-        let is_listed_by_restore = |listing: &Listing| {
-            target.as_ref().is_some_and(|target| {
-                target.destination == listing.destination && target.recovery_key == listing.recovery_key
-            })
+        // every backup. With several targets, though, each copy has to tell of the backups at the others.
+        let targets = self.target_configs();
+        let is_listed_by_restore = |listing: &Listing| match targets.as_slice() {
+            [only] => only.destination == listing.destination && only.recovery_key == listing.recovery_key,
+            _ => false,
         };
         let save = |listing: &Listing| {
             if is_listed_by_restore(listing) {

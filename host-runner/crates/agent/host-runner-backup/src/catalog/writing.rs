@@ -44,8 +44,9 @@ impl BackupManager {
         let (catalog, own) = (self.catalog.store.get(), self.own_listing(setup));
         let mut points = catalog.restore_points(Some(instance)).into_iter();
         let (_, listing) = points.find(|(_, listing)| listing.destination == own.destination)?;
-        let jobs = setup.schedules.jobs.iter();
-        let mut copied_jobs = jobs.filter(|job| self.targets.offsite_copy(job.id).is_some());
+        let mut copied_jobs = setup
+            .jobs()
+            .filter(|job| self.targets.offsite_copy(job.id).is_some());
         // Only the owner makes the off-site copies, and it does not run the job of this host alone.
         let makes_copies = copied_jobs.all(|job| job.spec.host.is_none() && self.is_answering(listing.owner));
 

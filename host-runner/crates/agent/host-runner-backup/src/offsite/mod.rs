@@ -99,9 +99,18 @@ impl BackupManager {
 
     /// Returns a job and its copy, if it has one and this host makes backups for it.
     fn copy_setup(&self, job: Uuid) -> Option<(BackupSetup, BackupJob, OffsiteCopy)> {
-        let (copy, setup) = (self.targets.offsite_copy(job)?, self.current_setup()?);
-        let job = setup.schedules.jobs.iter().find(|known| known.id == job)?.clone();
-        setup.is_target_of(&job).then_some((setup, job, copy))
+        let copy = self.targets.offsite_copy(job)?;
+        let job = self.local_jobs().into_iter().find(|known| known.id == job)?;
+        Some((self.setup_at(&job.spec.target)?, job, copy))
+    }
+
+    /// Returns whether this host copies any job's backups to a target.
+    pub(super) fn makes_copy_at(&self, target: &BackupDestination) -> bool {
+        let mut copies = self
+            .local_jobs()
+            .into_iter()
+            .filter_map(|job| self.copy_setup(job.id));
+        copies.any(|(_, _, copy)| copy.target == *target)
     }
 
     /// Gives each copy a state and drops those of former ones. Returns the jobs that this host copies.
@@ -216,12 +225,9 @@ impl BackupManager {
         self.offsite.wake();
     }
 
-    /// Returns the targets at which this host has set up a copy.
-    pub(super) fn offsite_destinations(&self) -> Vec<BackupDestination> {
-        let states = self
-            .local_jobs()
-            .into_iter()
-            .filter_map(|job| self.copy_state(job.id)?.1);
+    /// Returns the targets at which this host has set up a copy of one of its repositories.
+    pub(super) fn offsite_destinations(&self, setup: &BackupSetup) -> Vec<BackupDestination> {
+        let states = setup.jobs().filter_map(|job| self.copy_state(job.id)?.1);
         states
             .filter(|state| state.has_repository)
             .map(|state| state.target)

@@ -80,6 +80,11 @@ impl BackupManager {
             return Err(BackupError::OffsiteIsThisHost);
         }
         let target = configured_target(&copy.target, host);
+        if target != setup.target && self.setups().iter().any(|own| own.target == target) {
+            let target = self.target_name(&copy.target);
+            return Err(BackupError::TargetIsAlsoOffsite { target });
+        }
+
         let repository = self.repository(&target, setup.repository.password.clone());
         ensure_is_mounted(&copy.target).await?;
         if self.prepare_target(&copy.target, had_repository).await? {
@@ -231,7 +236,7 @@ impl BackupManager {
         // Announced first, or the watch over a locked target would take the removal for an attack.
         self.locks.note_removal(&expired);
         repository.forget(&expired).await?;
-        repository.prune().await?;
+        self.free_unused_data(repository).await?;
         self.offsite
             .states
             .update(job.id, |state| state.pruned_at = now());

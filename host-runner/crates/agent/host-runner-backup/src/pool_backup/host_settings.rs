@@ -100,7 +100,7 @@ impl BackupManager {
     }
 
     pub(super) async fn restore_host_job(&self, saved: Option<BackupConfig>) -> Result<(), BackupError> {
-        let has_target = self.target_config().is_some();
+        let has_target = !self.target_configs().is_empty();
         let is_elsewhere = |config: &BackupConfig| config.machine != Some(self.replication.host_id());
         let Some(config) = saved.filter(|config| !has_target && is_elsewhere(config)) else {
             return Ok(());

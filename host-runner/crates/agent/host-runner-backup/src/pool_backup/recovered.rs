@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::file::PoolCopy;
 use crate::catalog::SavedCatalog;
 use crate::job_rules::unless_in_future;
-use crate::locking;
+use crate::{locking, retention};
 
 /// Returns whether each host has its own version of a part, which no gossip spreads.
 fn is_per_host(part: Part) -> bool {
@@ -234,6 +234,8 @@ impl RecoveredSettings {
     fn unite_host_jobs(&mut self) {
         let united = self.host_jobs().into_iter().reduce(|first, other| BackupConfig {
             every_hours: first.every_hours.min(other.every_hours),
+            last: first.last.max(other.last),
+            hourly: first.hourly.max(other.hourly),
             daily: first.daily.max(other.daily),
             weekly: first.weekly.max(other.weekly),
             monthly: first.monthly.max(other.monthly),
@@ -303,6 +305,36 @@ impl RecoveredSettings {
 
         self.relocate_locks(relocation);
         moved
+    }
+
+    /// Gives each job the retention of its off-site copy, where that is longer. After a restore from the copy, the job
+    /// prunes the backups in it.
+    pub fn adopt_offsite_retention(&mut self) {
+        let sets: Vec<RemoteTargetSet> = self.copies(Part::BackupTargets);
+        let records = || sets.iter().flat_map(|set| &set.offsite_copies);
+
+        let mut jobs = self.jobs();
+        let mut has_changed = false;
+        for job in &mut jobs.jobs {
+            let before = job.spec.retention;
+
+            // The hosts may have saved different versions, and the longest loses nothing.
+            for copy in records()
+                .filter(|record| record.job == job.id)
+                .filter_map(|record| record.copy.as_ref())
+            {
+                job.spec.retention = retention::longest(job.spec.retention, copy.retention);
+            }
+
+            if job.spec.retention != before {
+                job.changed_at = job.changed_at.next();
+                has_changed = true;
+            }
+        }
+
+        if has_changed {
+            self.replace(Part::BackupJobs, [jobs]);
+        }
     }
 
     /// Gives a target that was added again the lock of the one that it replaces.
@@ -446,6 +478,28 @@ mod tests {
     fn pool_that_has_all_its_hosts_goes_on_restoring_the_earlier_one() {
         let combined = RecoveredPool::combine(copies_after_a_restore(), id(6), &[id(6)].into(), at(1000));
         assert_eq!(combined.unwrap().0.config.id, id(5));
+    }
+
+    #[test]
+    fn job_restored_from_its_offsite_copy_keeps_what_the_copy_kept() {
+        let [primary, offsite] = [7, 8].map(|number| BackupDestination::remote(id(number)));
+        let mut targets = json!(RemoteTargetSet::default());
+        let offsite_copy = json!({"target": offsite, "retention": {"daily": 1, "weekly": 8, "monthly": 24}});
+        targets["offsite_copies"] = json!([{"job": id(1), "copy": offsite_copy, "changed_at": at(1)}]);
+        let saved = json!({
+            "backup_jobs": {"jobs": [job(1, &primary), job(2, &primary)], "deleted": []},
+            "backup_targets": targets,
+        });
+        let (_, mut settings) = combine(vec![copy(1, 1, 10, &saved)]);
+
+        settings.adopt_offsite_retention();
+
+        let jobs = settings.jobs().jobs;
+        let counts = jobs.iter().map(|job| job.spec.retention);
+        let counts: Vec<_> = counts
+            .map(|kept| [kept.daily, kept.weekly, kept.monthly])
+            .collect();
+        assert_eq!(counts, [[7, 8, 24], [7, 0, 0]]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
 use crate::sys::state_file::subscribe_to_saved_state;
 use crate::target::CLUSTER_METADATA_FILE;
-use crate::{BackupError, BackupManager, BackupSetup, configured_target, lock};
+use crate::{BackupError, BackupManager, configured_target, lock};
 
 /// Changes within this time are written together.
 const DEBOUNCE: Duration = Duration::from_millis(250);
@@ -133,29 +133,28 @@ impl BackupManager {
         targets.into_iter().map(to_target).collect()
     }
 
-    /// Returns this host's target, followed by those of its off-site copies.
+    /// Returns this host's targets, followed by those of its off-site copies.
     pub(crate) fn targets_in_use(&self) -> Vec<TargetConfig> {
         // The worker may be too busy to notice that the jobs have another key, or were discarded.
-        let is_current = |setup: &BackupSetup| {
-            let mut wanted = setup.schedules.jobs.iter().map(TargetConfig::from_job);
-            wanted.any(|config| config == setup.target_config)
-        };
-        let Some(primary) = self
-            .current_setup()
-            .filter(is_current)
-            .map(|setup| setup.target_config)
-        else {
-            return Vec::new();
-        };
+        let mut setups = self.setups();
+        setups.retain(|setup| {
+            setup
+                .jobs()
+                .any(|job| TargetConfig::from_job(job) == setup.target_config)
+        });
 
-        let copies = self
-            .offsite_destinations()
-            .into_iter()
-            .map(|destination| TargetConfig {
-                destination,
-                ..primary.clone()
-            });
-        std::iter::once(primary.clone()).chain(copies).collect()
+        let mut targets: Vec<TargetConfig> = setups.iter().map(|setup| setup.target_config.clone()).collect();
+        for setup in &setups {
+            for destination in self.offsite_destinations(setup) {
+                if targets.iter().all(|known| known.destination != destination) {
+                    targets.push(TargetConfig {
+                        destination,
+                        ..setup.target_config.clone()
+                    });
+                }
+            }
+        }
+        targets
     }
 
     /// Returns whether the pool still has the target of a deleted job, and has not replaced its key.

@@ -188,7 +188,10 @@ impl BackupManager {
         });
 
         let mut record = OffsiteCopyRecord {
-            copy,
+            copy: copy.map(|copy| OffsiteCopy {
+                retention: copy.retention.normalized(),
+                ..copy
+            }),
             changed_at: after(Some(previous.changed_at)),
             ..previous.clone()
         };

@@ -15,11 +15,12 @@ use tokio::time::Instant;
 use super::sandbox::RestoredGuest;
 use super::{TestError, task_key};
 use crate::history::RecordedTest;
+use crate::reading::BackupContents;
 use crate::restic::{ResticRepository, StoredBackup};
 use crate::restore_queue::PendingRestore;
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
-use crate::unpack::{BackupContents, RestoreProgress};
+use crate::unpack::RestoreProgress;
 use crate::{BackupError, BackupManager, BackupSetup, lock};
 
 /// Allows for the minutes that a guest may spend waiting for its network.
@@ -97,12 +98,12 @@ impl BackupManager {
             .await
             .map_err(TestError::Postponed)?;
         let size = lock(&self.settings)
-            .instances
-            .get(&record.id)
-            .map(|state| state.size);
+            .states_of(record.id)
+            .map(|state| state.size)
+            .max();
         self.admit_test(&record.spec, size.unwrap_or_default()).await?;
         let setup = self
-            .current_setup()
+            .setup_with_newest_backup(record.id)
             .ok_or(BackupError::Disabled)
             .map_err(postponed)?;
         self.wait_for_repository(&setup.target).await;
@@ -134,8 +135,8 @@ impl BackupManager {
         let unpacked = self.unless_restore_is_queued(record, &progress, unpack).await?;
         let unpacked = unpacked.map_err(|error| match error {
             BackupError::InsufficientScratchSpace { .. } => postponed(error),
-            BackupError::Restic { .. } | BackupError::Damaged { .. } => {
-                self.suspect_damage();
+            BackupError::Restic { .. } | BackupError::Unreadable { .. } | BackupError::Damaged { .. } => {
+                self.suspect_damage_at(setup.destination());
                 TestError::Failed(error.to_api())
             }
             _ => error.to_api().into(),

@@ -181,8 +181,11 @@ impl BackupManager {
         let settings = lock(&self.settings);
         for recorded in &mut results {
             // An older agent did not record the target.
-            if recorded.sequence == 0 && recorded.test.started_at >= settings.enabled_at {
-                recorded.destination = settings.target.clone().map(|target| target.destination);
+            if let Some(first) = settings.repositories.first()
+                && recorded.sequence == 0
+                && recorded.test.started_at >= first.state.enabled_at
+            {
+                recorded.destination = Some(first.config.destination.clone());
             }
         }
         results
@@ -227,10 +230,7 @@ impl BackupManager {
     pub fn restore_test_problems(&self) -> Vec<Problem> {
         let instances = self.restore_tests.history.read(TestHistory::instances);
         let (mut problems, mut overdue) = (Vec::new(), Vec::new());
-        for (id, name) in instances
-            .into_iter()
-            .filter(|(id, _)| self.is_backed_up_here(*id))
-        {
+        for (id, name) in instances.into_iter().filter(|(id, _)| self.has_backup(*id)) {
             let status = self.recorded_test_status(id);
             // No later test would clear the failure of a single manual one, so dismissing its task does.
             let task = self.instances.task_log.latest(&task_key(id));
@@ -248,23 +248,20 @@ impl BackupManager {
         problems
     }
 
-    fn is_backed_up_here(&self, id: Uuid) -> bool {
-        let has_target = self.target_config().is_some();
-        has_target && self.has_backup(id)
-    }
-
     fn has_testable_backup(&self, id: Uuid) -> bool {
-        let target = self.target_config();
-        target.is_some_and(|target| {
-            self.has_backup(id) || !self.catalog.backups_at(id, &[target.destination]).is_empty()
-        })
+        let targets: Vec<_> = self
+            .target_configs()
+            .into_iter()
+            .map(|own| own.destination)
+            .collect();
+        self.has_backup(id) || !self.catalog.backups_at(id, &targets).is_empty()
     }
 
     /// Opens the next due test once no other is ready to run, so that a manual test waits for one at most.
     async fn start_due_test(self: &Arc<Self>) {
         let (tests, now) = (&self.restore_tests, now());
         let describe = |record: &InstanceRecord| {
-            let is_testable = !record.intent.deleting && self.is_backed_up_here(record.id);
+            let is_testable = !record.intent.deleting && self.has_backup(record.id);
             let schedules = self.test_schedules_of(record);
             let starts = schedules
                 .iter()

@@ -1,4 +1,4 @@
-//! Which of a job's backups are its daily, weekly and monthly ones.
+//! Which of a job's backups are its latest, hourly, daily, weekly and monthly ones.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use jiff::civil::{Date, date};
 
 use crate::restic::StoredBackup;
 
-/// Number of isolated days, weeks or months that a retention keeps in addition to its count.
+/// Number of isolated hours, days, weeks or months that a retention keeps in addition to its count.
 const ISOLATED_PERIODS_MAX: u32 = 2;
 /// Day 0, and a Monday.
 const FIRST_DAY: Date = date(1, 1, 1);
@@ -23,6 +23,7 @@ pub struct JobPolicy {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Period {
+    Hour,
     Day,
     Week,
     Month,
@@ -35,6 +36,8 @@ impl Period {
         let day = date.duration_since(FIRST_DAY).as_hours() / 24;
 
         match self {
+            // Not by the local time, which repeats an hour when the clocks go back.
+            Self::Hour => backup.taken_at.unix_ms().div_euclid(3_600_000),
             Self::Day => day,
             Self::Week => day.div_euclid(7),
             Self::Month => i64::from(date.year()) * 12 + i64::from(date.month()),
@@ -45,6 +48,8 @@ impl Period {
     fn usual_gap(self, schedule: &Schedule) -> i64 {
         let is_weekly = !schedule.days.is_empty() || schedule.every_hours > 48;
         match self {
+            Self::Hour if is_weekly => 7 * 24,
+            Self::Hour => 2 * i64::from(schedule.every_hours),
             Self::Day if is_weekly => 7,
             Self::Day => 2,
             Self::Week | Self::Month => 1,
@@ -54,15 +59,13 @@ impl Period {
 
 /// Returns the IDs of the backups that a job keeps. `series` are its backups of one instance, newest first.
 pub fn retained<'a>(series: &[&'a StoredBackup], job: &JobPolicy) -> BTreeSet<&'a str> {
-    let BackupRetention {
-        daily,
-        weekly,
-        monthly,
-    } = job.retention;
-    let mut kept = Vec::new();
+    let [last, hourly, daily, weekly, monthly] = job.retention.counts();
+    let last = usize::try_from(last).unwrap_or(usize::MAX);
+    let mut kept: Vec<&StoredBackup> = series.iter().copied().take(last).collect();
 
     // Each count chooses from all backups, so a backup can fill a daily, a weekly and a monthly place at once.
     for (period, count) in [
+        (Period::Hour, hourly),
         (Period::Day, daily),
         (Period::Week, weekly),
         (Period::Month, monthly),

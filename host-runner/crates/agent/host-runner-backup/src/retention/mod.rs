@@ -13,7 +13,7 @@ pub(super) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{BackupExpiry, DIVERGED_BACKUP_DAYS, RetentionReason, Timestamp};
+use api::{BackupExpiry, BackupRetention, DIVERGED_BACKUP_DAYS, RetentionReason, Timestamp};
 use uuid::Uuid;
 
 pub use self::calendar::JobPolicy;
@@ -237,7 +237,7 @@ fn after_deletion(
     Verdict::keep_for(reason, since, policy.expiry.unwrap_or_default().deleted_days)
 }
 
-/// Keeps a job's daily, weekly and monthly backups. It counts backups, not time, so a job that fails loses none.
+/// Keeps the backups that a job's retention includes. It counts backups, not time, so a job that fails loses none.
 fn thin(series: Vec<&mut Candidate>, job: &JobPolicy) {
     let backups: Vec<&StoredBackup> = series.iter().map(|candidate| candidate.backup).collect();
     let retained = calendar::retained(&backups, job);
@@ -275,13 +275,21 @@ fn longest_host_policy(series: &[&mut Candidate], policy: &Policy) -> Option<Job
 
     let policies = policy.hosts.iter().filter(|(host, _)| may_have_made(**host));
     policies.map(|(_, job)| job.clone()).reduce(|mut longest, job| {
-        let counts = &mut longest.retention;
-        counts.daily = counts.daily.max(job.retention.daily);
-        counts.weekly = counts.weekly.max(job.retention.weekly);
-        counts.monthly = counts.monthly.max(job.retention.monthly);
+        longest.retention = self::longest(longest.retention, job.retention);
         longest.is_paused |= job.is_paused;
         longest
     })
+}
+
+/// Returns the retention that keeps whatever one of the two keeps.
+pub fn longest(one: BackupRetention, other: BackupRetention) -> BackupRetention {
+    BackupRetention {
+        last: one.last.max(other.last),
+        hourly: one.hourly.max(other.hourly),
+        daily: one.daily.max(other.daily),
+        weekly: one.weekly.max(other.weekly),
+        monthly: one.monthly.max(other.monthly),
+    }
 }
 
 /// Step 2, for the backups of one instance, newest first.

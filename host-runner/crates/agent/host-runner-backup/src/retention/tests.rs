@@ -42,6 +42,7 @@ fn policy(daily: u32, weekly: u32, monthly: u32) -> Policy {
             daily,
             weekly,
             monthly,
+            ..BackupRetention::default()
         },
         schedule: Schedule::every_hours(24),
         is_paused: false,
@@ -68,6 +69,34 @@ fn kept(backups: &[StoredBackup], policy: &Policy, today: i64) -> Vec<i64> {
 fn job_keeps_the_last_backup_of_each_day_week_and_month() {
     let backups = series(JOB, (0..=72).chain([72]));
     assert_eq!(kept(&backups, &policy(2, 3, 3), 72), [30, 59, 62, 69, 71, 72]);
+}
+
+#[test]
+fn job_keeps_its_latest_backups_and_the_last_of_each_hour() {
+    // Two backups an hour, on one day.
+    let half_hourly = (0..10_u32).map(|index| StoredBackup {
+        taken_at: Timestamp::from_unix_ms(day(0).unix_ms() + i64::from(index) * 1_800_000).unwrap(),
+        ..backup(index.into(), 0)
+    });
+    let backups: Vec<StoredBackup> = half_hourly.collect();
+    let kept_with = |last, hourly| -> Vec<u64> {
+        let mut policy = policy(0, 0, 0);
+        let job = policy.jobs.get_mut(&Uuid::nil()).unwrap();
+        (job.retention.last, job.retention.hourly) = (last, hourly);
+        job.schedule = Schedule::every_hours(1);
+
+        let verdicts = assess(&backups.iter().rev().collect::<Vec<_>>(), &policy);
+        let is_kept = |backup: &&StoredBackup| !verdicts[backup.id.as_str()].has_expired(None);
+        backups
+            .iter()
+            .filter(is_kept)
+            .map(StoredBackup::sequence)
+            .collect()
+    };
+
+    assert_eq!(kept_with(Some(3), None), [7, 8, 9]);
+    assert_eq!(kept_with(None, Some(3)), [5, 7, 9]);
+    assert_eq!(kept_with(Some(2), Some(4)), [3, 5, 7, 8, 9]);
 }
 
 #[test]

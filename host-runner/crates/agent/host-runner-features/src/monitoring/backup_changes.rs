@@ -130,7 +130,10 @@ fn select<const N: usize>(candidates: [(&'static str, bool); N]) -> Vec<&'static
 }
 
 fn is_shorter(new: BackupRetention, old: BackupRetention) -> bool {
-    new.daily < old.daily || new.weekly < old.weekly || new.monthly < old.monthly
+    new.counts()
+        .into_iter()
+        .zip(old.counts())
+        .any(|(new, old)| new < old)
 }
 
 fn is_rarer(new: &Schedule, old: &Schedule) -> bool {

@@ -42,10 +42,19 @@ pub enum BackupCommand {
     /// Show, change or confirm the rule by which backups expire outside of a job's retention
     #[command(after_long_help = include_str!("topics/backup_expiry.txt"))]
     Expiry(BackupExpiryArgs),
-    /// Back up every instance that a job selects
+    /// Back up instances now, as before an update; the backups expire as `backup expiry` shows
+    ///
+    /// A named instance needs no job of its own, and goes ahead of the backups that jobs have queued.
     Run {
         #[command(flatten)]
         target: TargetArgs,
+        /// Instance names or IDs [default: every instance that a job selects, to the target of each such job]
+        #[arg(value_name = "NAME", conflicts_with = "failed")]
+        names: Vec<String>,
+        /// The target of any job: a folder, host:NAME, or the name of an S3 or SFTP target [default: that of the jobs
+        /// that select the instance, or else of all jobs, if they have only one]
+        #[arg(long, value_name = "TARGET", requires = "names")]
+        to: Option<BackupTargetArg>,
         /// Only retry the failed backups, without waiting for the retry delay
         #[arg(long, conflicts_with_all = ["wait", "timeout"])]
         failed: bool,

@@ -10,6 +10,8 @@ use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 use crate::schedule::ScheduleArgs;
 
 const DEFAULT_RETENTION: BackupRetention = BackupRetention {
+    last: None,
+    hourly: None,
     daily: 7,
     weekly: 4,
     monthly: 6,
@@ -117,6 +119,14 @@ pub struct BackupSettingsArgs {
     #[arg(long, conflicts_with_all = ["instances", "groups"])]
     pub all_instances: bool,
 
+    /// Number of latest backups that are kept; at first 0
+    #[arg(long, value_name = "N")]
+    pub last: Option<u32>,
+
+    /// Number of hours for which the last backup is kept; at first 0
+    #[arg(long, value_name = "N")]
+    pub hourly: Option<u32>,
+
     /// Number of days for which the last backup is kept; at first 7
     #[arg(long, value_name = "N")]
     pub daily: Option<u32>,
@@ -140,6 +150,8 @@ impl BackupSettingsArgs {
     pub fn retention(&self, stored: Option<BackupRetention>) -> BackupRetention {
         let stored = stored.unwrap_or(DEFAULT_RETENTION);
         BackupRetention {
+            last: self.last.or(stored.last),
+            hourly: self.hourly.or(stored.hourly),
             daily: self.daily.unwrap_or(stored.daily),
             weekly: self.weekly.unwrap_or(stored.weekly),
             monthly: self.monthly.unwrap_or(stored.monthly),

@@ -203,6 +203,14 @@ pub struct SetOffsiteArgs {
     #[arg(long, value_name = "TARGET")]
     pub to: Option<String>,
 
+    /// Number of latest backups to keep; at first as the job
+    #[arg(long, value_name = "COUNT")]
+    pub last: Option<u32>,
+
+    /// Number of hourly backups to keep; at first as the job
+    #[arg(long, value_name = "COUNT")]
+    pub hourly: Option<u32>,
+
     /// Number of daily backups to keep; at first as the job
     #[arg(long, value_name = "COUNT")]
     pub daily: Option<u32>,

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use api::{
-    BackupConfig, BackupDestination, BackupRetention, BackupStatus, ErrorCode, RegisteredInstance, RunState,
+    BackupConfig, BackupDestination, BackupStatus, ErrorCode, RegisteredInstance, RunState, StartBackup,
     Task, TaskKind, Timestamp,
 };
 use serde::Serialize;
@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::pluralize;
+use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
@@ -18,7 +19,7 @@ use super::{
     CommandError, backup_files, backup_job, backup_jobs, backup_restore, backup_retention, backup_target,
     pool_restore, print, print_notice, recovery_key, refusal, restore_test,
 };
-use crate::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
+use crate::args::{BackupCommand, BackupSettingsArgs, BackupTargetArg, CommonArgs, ConfirmArgs, TargetArgs};
 
 const DEFAULT_INTERVAL_HOURS: u32 = 24;
 
@@ -78,9 +79,20 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
         BackupCommand::Status { target, output } => {
             Box::pin(print_status(&connect(target).await?, output.json)).await?;
         }
-        BackupCommand::Run { target, failed, wait } => {
+        BackupCommand::Run {
+            target,
+            names,
+            to,
+            failed,
+            wait,
+        } => {
             let agent = connect(target).await?;
-            Box::pin(back_up(&agent, failed, Waiter::if_requested(wait))).await?;
+            let waiter = Waiter::if_requested(wait);
+            if names.is_empty() {
+                Box::pin(back_up(&agent, failed, waiter)).await?;
+            } else {
+                Box::pin(back_up_instances(&agent, &names, to.as_ref(), waiter)).await?;
+            }
         }
         BackupCommand::Check { target, wait } => {
             Box::pin(check(&connect(target).await?, Waiter::if_requested(wait))).await?;
@@ -139,11 +151,7 @@ async fn enable(
     let only = stored.and_then(|config| config.only.clone());
     let only = backup_job::edit_selection(agent, settings, only).await?;
     let every_hours = every_hours.or(stored.map(|config| config.every_hours));
-    let retention = settings.retention(stored.map(|config| BackupRetention {
-        daily: config.daily,
-        weekly: config.weekly,
-        monthly: config.monthly,
-    }));
+    let retention = settings.retention(stored.map(BackupConfig::retention));
 
     let own_key = current.as_ref().map(|config| config.recovery_key.as_str());
     let jobs = backup_jobs::fetch_jobs(agent).await?;
@@ -152,6 +160,8 @@ async fn enable(
         folder: target.folder,
         machine: target.machine,
         every_hours: every_hours.unwrap_or(DEFAULT_INTERVAL_HOURS),
+        last: retention.last,
+        hourly: retention.hourly,
         daily: retention.daily,
         weekly: retention.weekly,
         monthly: retention.monthly,
@@ -192,6 +202,40 @@ async fn back_up(agent: &AgentClient, only_failed: bool, waiter: Option<Waiter>)
             waiter.new_task(&host, &before, is_backup).await?;
             print_notice(&format!("backed up {}", backup.name));
         }
+    }
+    Ok(())
+}
+
+async fn back_up_instances(
+    agent: &AgentClient,
+    names: &[String],
+    to: Option<&BackupTargetArg>,
+    waiter: Option<Waiter>,
+) -> Result<(), RequestError> {
+    let mut request = StartBackup::default();
+    if let Some(to) = to {
+        request.target = Some(backup_job::resolve_target(agent, to).await?);
+    }
+
+    let mut started = Vec::new();
+    for Located { agent, instance } in agent.find_instances(names).await? {
+        let info = agent.fetch_info().await?;
+        info.check_instance_backup(agent.host_name())
+            .map_err(RequestError::Failed)?;
+
+        let task = agent
+            .client
+            .start_backup(&agent.context, instance.id, &request)
+            .await;
+        let task = task.map_err(|err| agent.wrap_error(err))?;
+        print_notice(&format!("started the backup of {}", instance.spec.name));
+        started.push((agent, task));
+    }
+
+    let Some(waiter) = waiter else { return Ok(()) };
+    for (host, task) in started {
+        waiter.task(&host, task.id).await?;
+        print_notice(&format!("backed up {}", task.target.name));
     }
     Ok(())
 }
@@ -340,7 +384,7 @@ fn format_status(
                 state.to_owned(),
             ]);
         }
-        for problem in host_problems(status) {
+        for problem in host_problems(host, status) {
             problems.row([format!("{name}:"), problem]);
         }
     }
@@ -361,17 +405,30 @@ fn format_status(
 }
 
 /// Words the problems that do not concern a single instance's backup.
-fn host_problems(status: &BackupStatus) -> Vec<String> {
-    let check = status.check.as_ref();
-    let errors = [&status.settings_problem, &status.problem, &status.untidy].into_iter();
-    let errors = errors.chain(check.map(|check| &check.problem));
+fn host_problems(agent: &AgentClient, status: &BackupStatus) -> Vec<String> {
+    let errors = [&status.settings_problem, &status.problem].into_iter();
     let errors = errors.chain(status.jobs.iter().flatten().map(|job| &job.problem));
     let mut problems: Vec<String> = errors.flatten().map(|error| error.message.clone()).collect();
-    if let Some(damage) = check.and_then(|check| check.damage.as_ref()) {
-        problems.push(format!("the repository is damaged: {}", damage.reason));
-    }
-    if status.is_on_own_disk {
-        problems.push("the backups are on the same file system as the instances' disks".to_owned());
+
+    let repositories = status.list_repositories();
+    for repository in &repositories {
+        let errors = [&repository.prune_problem, &repository.check.problem].into_iter();
+        let mut found: Vec<String> = errors.flatten().map(|error| error.message.clone()).collect();
+        if let Some(damage) = &repository.check.damage {
+            found.push(format!("the repository is damaged: {}", damage.reason));
+        }
+        if repository.is_on_own_disk {
+            found.push("the backups are on the same file system as the instances' disks".to_owned());
+        }
+
+        if repositories.len() > 1 {
+            let target = backup_job::describe_target(agent, status, &repository.target);
+            found = found
+                .iter()
+                .map(|problem| format!("{target}: {problem}"))
+                .collect();
+        }
+        problems.extend(found);
     }
     problems
 }

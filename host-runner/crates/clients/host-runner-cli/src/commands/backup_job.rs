@@ -152,10 +152,13 @@ pub(super) async fn edit_selection(
 }
 
 pub(super) fn describe_retention(keep: BackupRetention) -> String {
-    format!(
-        "{} daily, {} weekly, {} monthly",
-        keep.daily, keep.weekly, keep.monthly
-    )
+    let [last, hourly, daily, weekly, monthly] = keep.counts();
+
+    let mut parts = Vec::new();
+    parts.extend((last > 0).then(|| format!("the last {last}")));
+    parts.extend((hourly > 0).then(|| format!("{hourly} hourly")));
+    parts.push(format!("{daily} daily, {weekly} weekly, {monthly} monthly"));
+    parts.join(", ")
 }
 
 async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandError> {
@@ -201,7 +204,6 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
     }
 
     let stored = existing.map(|job| job.spec.clone());
-    let previous_jobs = jobs;
     let (jobs, obstacles) = Box::pin(save(&agent, id, &request, stored.as_ref())).await?;
     let verb = if exists { "updated" } else { "created" };
     print_notice(&format!(
@@ -209,16 +211,6 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
         describe(&request.spec.schedule),
         describe_retention(request.spec.retention)
     ));
-    for other in jobs.jobs.iter().filter(|other| other.id != id) {
-        let has_moved =
-            |previous: &BackupJob| previous.id == other.id && previous.spec.target != other.spec.target;
-        if previous_jobs.jobs.iter().any(has_moved) {
-            print_notice(&format!(
-                "job {} also has the new target, because the jobs of a host share one",
-                other.spec.name
-            ));
-        }
-    }
     if let (Some(host), None) = (request.spec.target.machine, request.spec.host) {
         let host = agent.name_of(host);
         print_notice(&format!(
@@ -393,6 +385,22 @@ fn describe_instances(agent: &AgentClient, spec: &BackupJobSpec) -> String {
     }
 }
 
+/// Names a target as `--to` takes it.
+pub(super) fn describe_target(
+    agent: &AgentClient,
+    status: &BackupStatus,
+    target: &BackupDestination,
+) -> String {
+    let mut remote_targets = status.remote_targets.iter().flatten();
+    let remote = remote_targets.find(|remote| Some(remote.id) == target.remote_target());
+
+    match (target.machine, remote) {
+        (Some(host), _) => format!("host:{}", agent.name_of(host)),
+        (None, Some(remote)) => remote.spec.name.clone(),
+        (None, None) => target.folder.clone(),
+    }
+}
+
 fn format_jobs(agent: &AgentClient, status: &BackupStatus, obstacles: &[Obstacle]) -> String {
     let jobs = status.jobs.as_deref().unwrap_or_default();
     if jobs.is_empty() {
@@ -402,16 +410,10 @@ fn format_jobs(agent: &AgentClient, status: &BackupStatus, obstacles: &[Obstacle
     table.row(["NAME", "SCHEDULE", "TARGET", "INSTANCES", "KEEP", "NEXT RUN"]);
     for job in jobs {
         let spec = &job.job.spec;
-        let mut remote_targets = status.remote_targets.iter().flatten();
-        let remote = remote_targets.find(|target| Some(target.id) == spec.target.remote_target());
         table.row([
             spec.name.clone(),
             describe(&spec.schedule),
-            match (spec.target.machine, remote) {
-                (Some(host), _) => format!("host:{}", agent.name_of(host)),
-                (None, Some(remote)) => remote.spec.name.clone(),
-                (None, None) => spec.target.folder.clone(),
-            },
+            describe_target(agent, status, &spec.target),
             describe_instances(agent, spec),
             describe_retention(spec.retention),
             describe_next_run(job, obstacles),

@@ -290,6 +290,8 @@ async fn offsite_copy(
             &object,
         )?,
         retention: BackupRetention {
+            last: args.last.or(retention.last),
+            hourly: args.hourly.or(retention.hourly),
             daily: args.daily.unwrap_or(retention.daily),
             weekly: args.weekly.unwrap_or(retention.weekly),
             monthly: args.monthly.unwrap_or(retention.monthly),

@@ -1,5 +1,7 @@
 //! Backups: schedule, retention, repository status and restore requests.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use ts_rs::TS;
@@ -12,7 +14,7 @@ use crate::ApiError;
 
 /// Maximum interval between backups, in hours (one week).
 pub const BACKUP_INTERVAL_HOURS_MAX: u32 = 7 * 24;
-/// Maximum number of daily, weekly or monthly backups to retain.
+/// Maximum of each count in a [`BackupRetention`].
 pub const BACKUP_RETENTION_MAX: u32 = 1_000;
 
 /// The main settings of a single host's backup job. Body of `PUT /v1/backups`.
@@ -30,6 +32,14 @@ pub struct BackupConfig {
     pub machine: Option<Uuid>,
     /// Interval between backups, in hours: 1 to 168.
     pub every_hours: u32,
+    /// Number of latest backups that are retained. Absent means 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub last: Option<u32>,
+    /// Number of hours for which the last backup is retained. Absent means 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub hourly: Option<u32>,
     /// Number of days for which the last backup is retained.
     pub daily: u32,
     /// Number of weeks for which the last backup is retained.
@@ -57,6 +67,8 @@ impl BackupConfig {
     /// Returns the retention policy.
     pub fn retention(&self) -> BackupRetention {
         BackupRetention {
+            last: self.last,
+            hourly: self.hourly,
             daily: self.daily,
             weekly: self.weekly,
             monthly: self.monthly,
@@ -119,6 +131,21 @@ pub struct BackupProgress {
     pub percent: Option<u8>,
 }
 
+/// The restore of an instance that already exists, and may run, while its data arrives.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct RestoreStatus {
+    /// The name of the backup's target. Empty for a moment after the agent has started.
+    pub target: String,
+    /// Progress from 0 to 100. Absent until the backup is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub percent: Option<u8>,
+    /// Why no data arrives. The agent keeps trying, and pauses the guest while that needs some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub problem: Option<ApiError>,
+}
+
 /// A failed restore. It can be retried for one day.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct FailedRestore {
@@ -148,7 +175,12 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub target_locks: Option<Vec<crate::TargetLockStatus>>,
-    /// Where the host writes its backups. Absent if it has no target.
+    /// The host's repositories, one at each target that it backs up to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<RepositoryStatus>>", optional)]
+    #[schema(required = false)]
+    pub repositories: Vec<RepositoryStatus>,
+    /// The target of the first of `repositories`. Absent if the host has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub target: Option<BackupDestination>,
@@ -166,12 +198,11 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub failed: Option<Vec<FailedRestore>>,
-    /// Error that prevents pruning old backups.
+    /// Error that prevents pruning old backups in one of `repositories`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub untidy: Option<ApiError>,
-    /// Whether the target directory shares a file system with the host's default storage pool, so that one
-    /// disk failure would lose both.
+    /// Whether one of `repositories` shares a disk with the host's instances.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub is_on_own_disk: bool,
@@ -185,7 +216,7 @@ pub struct BackupStatus {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub needs_earlier_key: bool,
-    /// The state of the repository's integrity checks; absent if backups are disabled.
+    /// The integrity checks of all `repositories`, combined; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub check: Option<RepositoryCheck>,
@@ -196,11 +227,27 @@ pub struct BackupStatus {
 }
 
 impl BackupStatus {
-    /// Returns where the host writes its backups, whatever the version of its agent.
+    /// Returns the first target that the host backs up to, whatever the version of its agent.
     pub fn destination(&self) -> Option<BackupDestination> {
         self.target
             .clone()
             .or_else(|| self.keep.as_ref().map(BackupConfig::destination))
+    }
+
+    /// Returns the host's repositories, whatever the version of its agent. A host without any has one without a target.
+    pub fn list_repositories(&self) -> Vec<RepositoryStatus> {
+        if !self.repositories.is_empty() {
+            return self.repositories.clone();
+        }
+
+        let last_backup = |backup: &InstanceBackup| Some((backup.instance, backup.taken_at?));
+        vec![RepositoryStatus {
+            target: self.destination().unwrap_or_default(),
+            is_on_own_disk: self.is_on_own_disk,
+            check: self.check.clone().unwrap_or_default(),
+            prune_problem: self.untidy.clone(),
+            last_backups: self.instances.iter().filter_map(last_backup).collect(),
+        }]
     }
 
     /// Returns the own backup settings of a 0.4.0 agent. They are no job yet, so no change of the jobs reaches them.
@@ -209,6 +256,32 @@ impl BackupStatus {
         let lists_host_jobs = jobs.any(|status| status.job.spec.host.is_some());
         self.keep.as_ref().filter(|_| !lists_host_jobs)
     }
+}
+
+/// A host's repository at one target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct RepositoryStatus {
+    /// Where it is.
+    pub target: BackupDestination,
+    /// Whether it shares a disk with the host's instances, so that one disk failure would lose both.
+    pub is_on_own_disk: bool,
+    /// The state of its integrity checks.
+    pub check: RepositoryCheck,
+    /// Error that prevents pruning its old backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub prune_problem: Option<ApiError>,
+    /// Point in time of the last backup at this target of each of the host's instances, by instance ID.
+    pub last_backups: BTreeMap<Uuid, Timestamp>,
+}
+
+/// Body of `POST /v1/backups/instances/{id}`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StartBackup {
+    /// The target of any job that the instance's host runs. It may be omitted if the jobs that select the instance have
+    /// one target, or if none selects it and all jobs have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<BackupDestination>,
 }
 
 /// The state of a backup repository's integrity checks.

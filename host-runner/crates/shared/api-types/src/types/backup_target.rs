@@ -369,6 +369,8 @@ impl MergedByField for OffsiteCopyRecord {
     fn fields(&self) -> &'static [Field] {
         const FIELDS: &[Field] = &[
             Field::REST,
+            Field::at("/retention/last").ranked_by(retained),
+            Field::at("/retention/hourly").ranked_by(retained),
             Field::at("/retention/daily").ranked_by(retained),
             Field::at("/retention/weekly").ranked_by(retained),
             Field::at("/retention/monthly").ranked_by(retained),

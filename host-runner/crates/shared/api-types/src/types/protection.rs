@@ -26,7 +26,7 @@ pub struct PoolChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub successor: Option<Uuid>,
-    /// The new targets of backup jobs, by job ID. The jobs that share a target change together.
+    /// The new targets of backup jobs, by job ID.
     #[ts(as = "Option<BTreeMap<Uuid, BackupDestination>>", optional)]
     pub job_targets: BTreeMap<Uuid, BackupDestination>,
     /// ID of a host that is switched off afterwards, and stays in the pool.

@@ -45,7 +45,7 @@ pub enum RetentionReason {
     Newest,
     /// It is the last one that passed a restore test.
     Tested,
-    /// It is one of its job's daily, weekly or monthly backups.
+    /// Its job's retention includes it.
     Retained,
     /// Its job is paused.
     Paused,

@@ -5,7 +5,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{HostInfo, RollBack};
+use super::{BackupRetention, HostInfo, RollBack};
 use crate::{ApiError, ErrorCode};
 
 const OUTDATED_AGENT: &str = "outdated_agent";
@@ -65,6 +65,28 @@ impl HostInfo {
             "cannot keep the present state during the rollback; upgrade the agent on {name}, or discard that state"
         );
         Err(version_mismatch(name, "rollback", message))
+    }
+
+    /// Refuses a retention if the agent would prune backups that it keeps.
+    pub fn check_retention(&self, name: &str, retention: BackupRetention) -> Result<(), ApiError> {
+        if !retention.counts_within_a_day() || self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot keep hourly or latest backups: {name} would prune them; upgrade the agent on {name}"
+        );
+        Err(version_mismatch(name, "retention", message))
+    }
+
+    /// Refuses the backup of a single instance, if the agent cannot make one.
+    pub fn check_instance_backup(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!("cannot back up a single instance; upgrade the agent on {name}, or run a job");
+        Err(version_mismatch(name, "backup", message))
     }
 
     /// Returns whether the agent can carry out a batch that changes these hosts.

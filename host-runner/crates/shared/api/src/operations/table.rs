@@ -1965,6 +1965,16 @@ macro_rules! tables { ($expand:ident) => {
             responses: 202, 409 "Every instance to back up is migrating";
         }
 
+        /// Starts a backup of one instance, even if no job selects it.
+        ///
+        /// It goes ahead of the backups that jobs have queued, and expires by the rule in `GET /v1/restore-points`.
+        START_BACKUP: POST "/v1/backups/instances/{id}" (id: Uuid = "Instance ID") body(&StartBackup) -> Task {
+            client: start_backup "back up an instance";
+            with: audit(AuditAction::BackupsRun), timeout(REPOSITORY_TIMEOUT);
+            responses: 202, 404, 409 "There is no usable target, or the instance is migrating or being backed up",
+                422 "`target` is needed, or is not that of a job";
+        }
+
         /// Retries the failed backups without waiting for the retry delay.
         RETRY_BACKUPS: POST "/v1/backups/run/again" () -> BackupStatus {
             client: retry_backups "retry backups";
@@ -1972,7 +1982,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 202;
         }
 
-        /// Starts a check of all data in the repository, and a repair if it is damaged.
+        /// Starts a check of all data in the host's repositories, and a repair of those that are damaged.
         ///
         /// The result appears as `check` in `GET /v1/backups`.
         CHECK_BACKUPS: POST "/v1/backups/check" () -> BackupStatus {
@@ -2327,7 +2337,7 @@ macro_rules! tables { ($expand:ident) => {
 
         /// Starts opening a backup for browsing.
         ///
-        /// A task unpacks the backup and starts a VM that reads its file systems. The session ends after 15 minutes without
+        /// A task starts a VM that reads the backup's file systems on demand. The session ends after 15 minutes without
         /// a listing or a download, or when the agent restarts. Idempotent.
         OPEN_BACKUP_SESSION: PUT "/v1/backup-sessions/{id}"
             (id: Uuid = "Session ID, chosen by the client") body(&OpenBackup) -> BackupSession {
@@ -2343,7 +2353,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 404;
         }
 
-        /// Closes a session once its downloads have ended, and deletes the unpacked backup. Succeeds if it does not exist.
+        /// Closes a session once its downloads have ended. Succeeds if it does not exist.
         CLOSE_BACKUP_SESSION: DELETE "/v1/backup-sessions/{id}" (id: Uuid = "Session ID") -> () {
             client: close_backup_session "close a backup";
             responses: 204 "The session is being closed";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{Instance, LockedBackup, RestoreTest, RestoreTestOutcome, Timestamp};
+use api::{Instance, LockedBackup, RepositoryStatus, RestoreTest, RestoreTestOutcome, Timestamp};
 use uuid::Uuid;
 
 use super::ObservedHost;
@@ -19,13 +19,23 @@ pub fn find_obstacle(
     let (instance, backups) = (model.instances.get(&id)?, host.backups.as_ref()?);
     let last = backups.instances.iter().find(|backup| backup.instance == id);
 
+    // One good target suffices. Until the host has set up any of the instance's, its other ones stand in.
+    let working = model.working_jobs(id, instance);
+    let mut repositories = host.repositories();
+    let is_used = |repository: &RepositoryStatus| working.iter().any(|job| job.target == repository.target);
+    if repositories.iter().any(is_used) {
+        repositories.retain(is_used);
+    }
+    repositories.retain(|repository| !repository.is_on_own_disk);
+    let is_reachable = |repository: &RepositoryStatus| host.reach_of(repository).is_within(&is_up);
+
     if model.selecting_jobs(id, instance).is_empty() {
         Some(BackupObstacle::NotScheduled)
-    } else if model.working_jobs(id, instance).is_empty() {
+    } else if working.is_empty() {
         Some(BackupObstacle::TargetUnusable)
-    } else if backups.is_on_own_disk {
+    } else if repositories.is_empty() {
         Some(BackupObstacle::SameDisk)
-    } else if !host.backup_reach()?.is_within(is_up) {
+    } else if !repositories.iter().any(is_reachable) {
         Some(BackupObstacle::TargetDown)
     } else {
         last.filter(|last| last.taken_at.is_none() && last.problem.is_some())

@@ -204,14 +204,10 @@ impl PoolModel<'_> {
     }
 
     fn change_target(&mut self, job: Uuid, target: &BackupDestination) {
-        // The pool's jobs that share a target move together, and that of a single host alone.
-        let previous = self.jobs.get(&job).map(|plan| (plan.host, plan.target.clone()));
-        for plan in self.jobs.values_mut() {
-            if previous == Some((plan.host, plan.target.clone())) {
-                // Whether the new target works shows only once the hosts have tried it.
-                plan.target.clone_from(target);
-                plan.failing_hosts.clear();
-            }
+        if let Some(plan) = self.jobs.get_mut(&job) {
+            // Whether the new target works shows only once the hosts have tried it.
+            plan.target.clone_from(target);
+            plan.failing_hosts.clear();
         }
     }
 
@@ -325,11 +321,7 @@ impl PoolModel<'_> {
 
     /// Returns those of the [selecting jobs](Self::selecting_jobs) that the instance's host can run.
     pub(super) fn working_jobs(&self, id: Uuid, instance: &ModelInstance) -> Vec<&BackupPlan> {
-        // A host has one repository, so its own job rules out those that have another target.
-        let own = self.jobs.values().find(|plan| plan.host == Some(instance.host));
-
         let mut plans = self.selecting_jobs(id, instance);
-        plans.retain(|plan| own.is_none_or(|own| own.target == plan.target));
         plans.retain(|plan| self.serves(&plan.target, instance.host));
         plans.retain(|plan| !plan.failing_hosts.contains(&instance.host));
         plans

@@ -62,20 +62,29 @@ fn model_instance(host: Uuid, instance: &Instance) -> Option<ModelInstance> {
     })
 }
 
-fn last_backups(host: &ObservedHost) -> impl Iterator<Item = (BackupInfo, RepositoryReach)> {
-    let backups = host.backups.iter().flat_map(|status| &status.instances);
+/// Returns the last backup of each instance at each of a host's targets, newest first.
+fn last_backups(host: &ObservedHost) -> Vec<(BackupInfo, RepositoryReach)> {
+    let mut backups = Vec::new();
 
-    backups.filter_map(|backup| {
-        let info = BackupInfo {
-            backup: String::new(),
-            machine: host.info.id,
-            machine_name: String::new(),
-            instance: backup.instance,
-            name: backup.name.clone(),
-            taken_at: backup.taken_at?,
-        };
-        Some((info, host.backup_reach()?))
-    })
+    for repository in host.repositories() {
+        for status in host.backups.iter().flat_map(|status| &status.instances) {
+            let Some(&taken_at) = repository.last_backups.get(&status.instance) else {
+                continue;
+            };
+            let info = BackupInfo {
+                backup: String::new(),
+                machine: host.info.id,
+                machine_name: String::new(),
+                instance: status.instance,
+                name: status.name.clone(),
+                taken_at,
+            };
+            backups.push((info, host.reach_of(&repository)));
+        }
+    }
+
+    backups.sort_by_key(|(info, _)| std::cmp::Reverse(info.taken_at));
+    backups
 }
 
 /// While an edit is still being gossiped, the first host's version of a job counts.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::client::{Client, RequestContext};
 use api::protection_rules::RepositoryReach;
 use api::{
-    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Notifications, Storage,
-    StorageKind, StoredReplica, Timestamp,
+    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Notifications,
+    RepositoryStatus, Storage, StorageKind, StoredReplica, Timestamp,
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -100,32 +100,35 @@ impl ObservedHost {
         })
     }
 
-    /// Returns whether the host's backups would be lost with one of its storages.
-    pub(super) fn keeps_backups_on(&self, name: &str) -> bool {
-        let Some(backups) = &self.backups else {
-            return false;
-        };
+    /// Returns the host's repositories. There is none if it has not reported its backups.
+    pub(super) fn repositories(&self) -> Vec<RepositoryStatus> {
+        self.backups
+            .iter()
+            .flat_map(BackupStatus::list_repositories)
+            .collect()
+    }
+
+    /// Returns whether one of the host's repositories would be lost with one of its storages.
+    pub(super) fn is_on_storage(&self, repository: &RepositoryStatus, name: &str) -> bool {
         let storage = self.usage.storages.iter().find(|storage| storage.name == name);
 
-        let target = backups.destination().filter(|target| target.machine.is_none());
-        let is_inside = (target.zip(storage))
-            .is_some_and(|(target, storage)| Path::new(&target.folder).starts_with(&storage.path));
+        let folder = &repository.target.folder;
+        let is_inside =
+            !folder.is_empty() && storage.is_some_and(|storage| Path::new(folder).starts_with(&storage.path));
         // The host does not say which of its own disks has the backups.
         let is_remote =
             storage.is_some_and(|storage| storage.source.is_some() || storage.kind == StorageKind::Ceph);
-        is_inside || (backups.is_on_own_disk && !is_remote)
+        is_inside || (repository.is_on_own_disk && !is_remote)
     }
 
-    /// Returns the hosts that the repository of this host's backups depends on. A folder on another file system is
-    /// taken for a network share.
-    pub(super) fn backup_reach(&self) -> Option<RepositoryReach> {
-        let backups = self.backups.as_ref()?;
-
-        Some(match backups.destination().and_then(|target| target.machine) {
+    /// Returns the hosts that one of this host's repositories depends on. A folder on another file system is taken for
+    /// a network share.
+    pub(super) fn reach_of(&self, repository: &RepositoryStatus) -> RepositoryReach {
+        match repository.target.machine {
             Some(host) => RepositoryReach::Hosted(host),
-            None if backups.is_on_own_disk => RepositoryReach::Folder([self.info.id].into()),
+            None if repository.is_on_own_disk => RepositoryReach::Folder([self.info.id].into()),
             None => RepositoryReach::Remote,
-        })
+        }
     }
 
     /// Converts the observer's time to this host's clock, which dates its replicas and backups.
