@@ -9,6 +9,7 @@ use api::ErrorCode;
 use api::guest_session::{self, Frame, GuestCommand, GuestRequest, input_frames};
 use futures::StreamExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
+use uuid::Uuid;
 
 use super::exec::connect;
 use crate::args::{CommonArgs, FileCommand};
@@ -20,13 +21,19 @@ use crate::commands::{CommandError, refusal};
 use crate::sys::fs::file_error;
 
 const SEPARATORS: [char; 2] = ['/', '\\'];
-/// By default, GNU tar would replace a link such as /lib with a directory, and change the modes of existing ones.
-/// tar may exit before the end of its input, where the host verifies it, so `cat` waits for that.
+/// Creates the directory `$1`, and checks that it has `$2` KiB free. A file that tar cannot finish is lost.
+const PREPARE_SCRIPT: &str = r#"command -v tar >/dev/null || { echo "tar is not installed" >&2; exit 1; }
+mkdir -p "$1" || exit
+df -Pk "$1" 2>/dev/null | { read -r _; read -r _ _ _ free _; [ "${free:-$2}" -ge "$2" ]; } && exit
+echo "$1 needs $2 KiB free, for the archive and its files" >&2; exit 1"#;
+/// Unpacks the archive `$2` into `$1`, and removes it. By default, GNU tar would replace a link such as /lib with a
+/// directory, and change the modes of existing ones.
 const UNPACK_SCRIPT: &str = r#"tar --version 2>&1 | grep -q GNU && keep='--keep-directory-symlink --no-overwrite-dir'
-mkdir -p "$1" && tar -xof - -C "$1" $keep && cat >/dev/null && sync"#;
+tar -xof "$2" -C "$1" $keep; status=$?
+rm -f "$2"; sync; exit $status"#;
 const ERROR_BYTES_MAX: usize = 16 * 1024;
-/// Input from a pipe is often a secret.
-const STDIN_MODE: u16 = 0o600;
+/// For input from a pipe and for archives, which often have secrets.
+const PRIVATE_MODE: u16 = 0o600;
 
 pub(super) async fn run(common: &CommonArgs, command: FileCommand) -> Result<(), CommandError> {
     match command {
@@ -73,35 +80,63 @@ async fn push(
     if source == Path::new("-") {
         let request = GuestRequest::Push {
             path,
-            mode: STDIN_MODE,
+            mode: PRIVATE_MODE,
         };
         return transfer(located, request, &mut tokio::io::stdin(), 0, &mut no_output).await;
     }
     let metadata = fs::metadata(source).map_err(file_error("read", source))?;
-    let (request, file) = if !metadata.is_dir() {
-        if is_recursive && !path.ends_with(SEPARATORS) {
-            path.push('/');
+    if metadata.is_dir() {
+        if !is_recursive {
+            let message = format!("{} is a directory; add --recursive", source.display());
+            return Err(refusal(ErrorCode::MalformedRequest, message).into());
         }
-        if path.ends_with(SEPARATORS) {
-            path += &source.file_name().unwrap_or_default().to_string_lossy();
-        }
-        let mode = (metadata.permissions().mode() & 0o777) as u16;
-        (GuestRequest::Push { path, mode }, File::open(source))
-    } else if is_recursive {
-        let unpack = as_root(located, &["sh", "-c", UNPACK_SCRIPT, "push", &path]);
-        (unpack, archive(source))
-    } else {
-        let message = format!("{} is a directory; add --recursive", source.display());
-        return Err(refusal(ErrorCode::MalformedRequest, message).into());
+        return Box::pin(push_directory(located, source, &path)).await;
+    }
+
+    if is_recursive && !path.ends_with(SEPARATORS) {
+        path.push('/');
+    }
+    if path.ends_with(SEPARATORS) {
+        path += &source.file_name().unwrap_or_default().to_string_lossy();
+    }
+    let mode = (metadata.permissions().mode() & 0o777) as u16;
+    let file = File::open(source).map_err(file_error("read", source))?;
+    send(located, GuestRequest::Push { path, mode }, file).await
+}
+
+/// The archive is pushed as a file first, so nothing is overwritten before all of it has arrived and is verified.
+async fn push_directory(located: &Located, source: &Path, destination: &str) -> Result<(), CommandError> {
+    let file = archive(source).map_err(file_error("read", source))?;
+    let size = file.metadata().map_err(file_error("read", source))?.len();
+    let needed_kib = (2 * size.div_ceil(1024)).to_string();
+    run_script(located, PREPARE_SCRIPT, [destination, &needed_kib]).await?;
+
+    // It goes beside its files, because /tmp is often in memory.
+    let directory = destination.trim_end_matches('/');
+    let path = format!("{directory}/.millpond-push-{}.tar", Uuid::now_v7());
+    let request = GuestRequest::Push {
+        path: path.clone(),
+        mode: PRIVATE_MODE,
     };
-    let file = file.map_err(file_error("read", source))?;
+    send(located, request, file).await?;
+
+    run_script(located, UNPACK_SCRIPT, [destination, &path]).await
+}
+
+async fn send(located: &Located, request: GuestRequest, file: File) -> Result<(), CommandError> {
     let size = file.metadata().map_or(0, |metadata| metadata.len());
+    let mut input = tokio::fs::File::from_std(file);
+    transfer(located, request, &mut input, size, &mut tokio::io::sink()).await
+}
+
+async fn run_script(located: &Located, script: &str, [first, second]: [&str; 2]) -> Result<(), CommandError> {
+    let request = as_root(located, &["sh", "-c", script, "push", first, second]);
     transfer(
         located,
         request,
-        &mut tokio::fs::File::from_std(file),
-        size,
-        &mut no_output,
+        &mut tokio::io::empty(),
+        0,
+        &mut tokio::io::sink(),
     )
     .await
 }
@@ -238,4 +273,40 @@ async fn transfer(
         cause.trim_end_matches(['\0', '\n'])
     );
     Err(refusal(ErrorCode::GuestAgentFailed, message).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn succeeds(script: &str, directory: &Path, argument: &str) -> bool {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", script, "push"]).arg(directory).arg(argument);
+        shell.output().unwrap().status.success()
+    }
+
+    #[test]
+    fn directory_is_refused_without_room_and_its_archive_is_removed_after_unpacking() {
+        let dir = tempfile::tempdir().unwrap();
+        let (source, destination) = (dir.path().join("site"), dir.path().join("new folder"));
+        fs::create_dir(&source).unwrap();
+        fs::write(source.join("index.html"), "new").unwrap();
+
+        assert!(!succeeds(PREPARE_SCRIPT, &destination, "999999999999999"));
+        assert!(succeeds(PREPARE_SCRIPT, &destination, "8"));
+
+        let staged = destination.join("staged.tar");
+        io::copy(
+            &mut archive(&source).unwrap(),
+            &mut File::create(&staged).unwrap(),
+        )
+        .unwrap();
+        assert!(succeeds(UNPACK_SCRIPT, &destination, staged.to_str().unwrap()));
+        assert_eq!(fs::read(destination.join("site/index.html")).unwrap(), b"new");
+        assert!(!staged.exists());
+
+        fs::write(&staged, [1; 1024]).unwrap();
+        assert!(!succeeds(UNPACK_SCRIPT, &destination, staged.to_str().unwrap()));
+        assert!(!staged.exists());
+    }
 }
