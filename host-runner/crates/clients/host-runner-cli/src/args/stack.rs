@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 
-use super::{JsonArgs, PoolQueryArgs, TargetArgs};
+use super::{ConfirmArgs, JsonArgs, PoolQueryArgs, TargetArgs};
 
 /// Subcommands of `stack`.
 #[derive(Debug, Subcommand)]
@@ -68,6 +68,9 @@ pub struct StackApplyArgs {
     /// Show where the members would be placed, without changing anything
     #[arg(long)]
     pub dry_run: bool,
+
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 fn parse_parameter(text: &str) -> Result<(String, String), &'static str> {

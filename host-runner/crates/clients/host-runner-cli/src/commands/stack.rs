@@ -48,12 +48,21 @@ async fn apply(common: &CommonArgs, args: StackApplyArgs) -> Result<(), CommandE
         template,
         login: login.map_err(RequestError::Login)?,
     };
-    let plan = if args.dry_run {
-        agent.client.plan_stack(&agent.context, &name, &request).await
-    } else {
-        agent.client.set_stack(&agent.context, &name, &request).await
-    };
-    let plan = plan.map_err(|err| agent.wrap_error(err))?;
+
+    let preview = agent.client.plan_stack(&agent.context, &name, &request).await;
+    let mut plan = preview.map_err(|err| agent.wrap_error(err))?;
+    if !args.dry_run {
+        if !plan.ends.is_empty() {
+            let action = format!(
+                "delete the roles that the template lacks, with their members: {}",
+                plan.ends.join(", ")
+            );
+            super::output::confirm(args.confirm, &action)?;
+        }
+        let applied = agent.client.set_stack(&agent.context, &name, &request).await;
+        plan = applied.map_err(|err| agent.wrap_error(err))?;
+    }
+
     if !plan.members.is_empty() {
         let (host, pool) = tokio::join!(
             agent.client.host(&agent.context),
