@@ -23,7 +23,8 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// restores them when its stdin closes.
 ///
 /// The files are SSH host keys, authorized keys, the `machine-id`, shell history and cloud-init state. An
-/// instance created from the disk generates its own.
+/// instance created from the disk generates its own. They are overwritten, because an image has the free blocks too. One
+/// with another hard link is not, since only this name is restored.
 fn stash_script(root: &str) -> String {
     format!(
         "cd {root} && kept=$(mktemp ./run/millpond-XXXXXX) && \
@@ -31,6 +32,7 @@ fn stash_script(root: &str) -> String {
          root/.bash_history home/*/.bash_history var/lib/cloud 2> /dev/null); \
          tar -cpf $kept $aside && trap 'tar -xpf $kept && rm -f $kept || {{ sync; exit 1; }}; sync' EXIT && \
          trap : HUP TERM PIPE && \
+         for path in $aside; do find $path -type f -links 1 -exec shred -n 0 -z -u {{}} + || exit; done && \
          rm -rf $aside && case $aside in *etc/machine-id*) : > etc/machine-id; esac && sync && echo {READY_MARKER} && cat > /dev/null"
     )
 }
@@ -141,6 +143,7 @@ mod tests {
                 std::fs::create_dir_all(file.parent().expect("a parent directory")).expect("a directory");
                 std::fs::write(file, name).expect("a file");
             }
+            let key = std::fs::File::open(root.path().join(IDENTITY_FILES[0])).expect("the key");
             let mut shell = Command::new("sh")
                 .args(["-c", &stash_script(&root.path().display().to_string())])
                 .stdin(Stdio::piped())
@@ -153,6 +156,8 @@ mod tests {
             assert_eq!(line.trim(), READY_MARKER);
             assert_eq!(count_identity_files(root.path()), 0);
             assert!(root.path().join("home/ada/notes").exists());
+            let remains = std::io::read_to_string(key).expect("the deleted key");
+            assert!(!remains.contains("ssh_host"), "the key is overwritten");
             if hang_up {
                 let pid = i32::try_from(shell.id())
                     .ok()

@@ -184,8 +184,8 @@ pub struct ImageSaveArgs {
     /// The login takes the route of `instance ssh`, but never prompts for the guest, and accepts its host key
     /// on first use. The guest holds the files in memory meanwhile. If the snapshot takes longer than two
     /// minutes, they are restored and the snapshot is deleted. You cannot roll back to that snapshot, because
-    /// it lacks the keys. The files are deleted, not overwritten, so their contents may remain in the image's
-    /// free blocks.
+    /// it lacks the keys. The guest needs `shred`. On Btrfs and ZFS, the files' contents may remain in the
+    /// image's free blocks.
     #[arg(long, conflicts_with = "snapshot")]
     pub remove_identity: bool,
 
