@@ -5,7 +5,6 @@
 
 use std::io;
 use std::path::Path;
-use std::time::SystemTime;
 
 use api::ReplicaOffer;
 use api::client::RequestContext;
@@ -13,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{ReplicationError, ReplicationManager};
-use crate::hypervisor::firmware_state;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::db::InstanceRecord;
 use crate::storage::rbd::RbdVolume;
@@ -92,27 +90,6 @@ pub fn set_offered_ceph_disks(offer: &mut ReplicaOffer, disks: &[CephDisk]) {
         instance.remove(CEPH_DISKS_KEY);
     } else {
         instance.insert(CEPH_DISKS_KEY.to_owned(), serde_json::json!(disks));
-    }
-}
-
-/// What must reach the replica at once to match the disks on Ceph, apart from the spec.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MetadataVersion {
-    snapshots: Vec<Uuid>,
-    /// When the UEFI variables and the TPM state last changed, if the system disk is on Ceph.
-    firmware: Option<[Option<SystemTime>; 2]>,
-}
-
-impl MetadataVersion {
-    /// Returns `None` for an instance without disks on Ceph.
-    pub fn from_record(files: &InstanceFiles, record: &InstanceRecord) -> Option<Self> {
-        let first_index = files.rbd_volumes(record.id, &record.spec.disks).first()?.0;
-        let snapshots = (record.snapshots.iter()).filter(|snapshot| snapshot.is_user_snapshot());
-        Some(Self {
-            snapshots: snapshots.map(|snapshot| snapshot.info.id).collect(),
-            firmware: (first_index == 0)
-                .then(|| firmware_state::modification_times(&files.state_dir(record.id))),
-        })
     }
 }
 

@@ -11,7 +11,7 @@ use api::{
 };
 use uuid::Uuid;
 
-use super::ceph_disks::MetadataVersion;
+use super::metadata_version::MetadataVersion;
 use super::mirror::can_start_mirror;
 use super::ownership_exchange::PEER_TIMEOUT;
 use super::replica_host::choose_replica_host;
@@ -25,6 +25,9 @@ const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// How often to verify that the replica host still has the replica.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
+/// Least time between a checkpoint of a synchronous replica and one for new metadata. A guest can write its UEFI
+/// variables without pause.
+const METADATA_CHECKPOINT_PAUSE: Duration = Duration::from_secs(20);
 /// Consecutive failed probes that abort a transfer. Without probes, detecting a dead peer would take minutes
 /// of retries.
 const MISSED_PROBES_MAX: u32 = 3;
@@ -37,8 +40,9 @@ const REASSIGN_AFTER: Duration = Duration::from_secs(600);
 pub struct ReplicationStatus {
     /// When the replica was last verified.
     verified_at: Option<Instant>,
-    /// The metadata that was last sent, for an instance with disks on Ceph.
-    sent_metadata: Option<MetadataVersion>,
+    sent_metadata: MetadataVersion,
+    /// When the last replication ended.
+    replicated_at: Option<Instant>,
     /// The current run of failed attempts.
     pub failure: Option<FailureStreak>,
     /// Since when a running instance's synchronous replica has neither been in sync nor received data.
@@ -208,9 +212,7 @@ impl ReplicationManager {
             None if can_start_mirror(record) || is_due(record, job, job.taken_at, now()) => {
                 self.replicate(record, job).await
             }
-            None if MetadataVersion::from_record(&self.instances.files, record) != status.sent_metadata => {
-                self.replicate(record, job).await
-            }
+            None if self.is_metadata_due(record, job, &status) => self.replicate(record, job).await,
             None if status
                 .verified_at
                 .is_some_and(|at| at.elapsed() < VERIFY_INTERVAL) =>
@@ -223,6 +225,18 @@ impl ReplicationManager {
         if let Err(error) = result {
             self.handle_replication_failure(record, job, &error).await;
         }
+    }
+
+    fn is_metadata_due(
+        &self,
+        record: &InstanceRecord,
+        job: &ReplicationJob,
+        status: &ReplicationStatus,
+    ) -> bool {
+        let is_pausing = job.settings.is_synchronous()
+            && (status.replicated_at).is_some_and(|at| at.elapsed() < METADATA_CHECKPOINT_PAUSE);
+
+        !is_pausing && MetadataVersion::from_record(&self.instances.files, record) != status.sent_metadata
     }
 
     async fn replicate(&self, record: &InstanceRecord, job: &ReplicationJob) -> Result<(), ReplicationError> {
@@ -239,6 +253,7 @@ impl ReplicationManager {
 
         // If the agent exits from here on, `is_unfinished` makes the next one replicate again.
         let taken_at = self.sync_replica(record, host).await?;
+        self.statuses().entry(id).or_default().replicated_at = Some(Instant::now());
 
         // The replica on a previous host is released only now that the new one is complete.
         let mut obsolete = None;
