@@ -100,6 +100,15 @@ impl BackupManager {
             }
             contents.moved_jobs = contents.settings.relocate(&relocation, now());
 
+            // The copy's target may have another ID or mount point now, so only its backups tell what it is.
+            if contents
+                .backups
+                .iter()
+                .any(|(backup, _)| backup.original.is_some())
+            {
+                contents.settings.adopt_offsite_retention();
+            }
+
             let remaining = Box::pin(self.remaining_backups(&contents)).await;
             contents.reconcile_with_catalog(&relocation, remaining);
         }
