@@ -1,7 +1,9 @@
 //! The app keeps the hosts that it manages in one pool.
 
+use std::time::Duration;
+
 use api::membership::JoiningHost;
-use api::{ClusterConfig, EventBody, Timestamp};
+use api::{ClusterConfig, EventBody};
 use millpond_backend::commands::Command;
 use millpond_backend::contract::PoolHost;
 use serde_json::json;
@@ -36,21 +38,36 @@ fn set_pool(agent: &MockAgent, pool: ClusterConfig) {
 }
 
 #[tokio::test]
-async fn replaced_host_leaves_the_app_instead_of_rejoining_the_pool() {
+async fn removed_host_rejoins_the_pool_only_when_the_user_adds_it() {
     let fixture = setup().await;
-    let retired = fixture.add_boreas().await;
-    let mut pool = pool_of(10, &[1, 2, 3]);
-    let later = i64::try_from(
-        std::time::UNIX_EPOCH
-            .elapsed()
-            .expect("the clock is set")
-            .as_millis(),
-    );
-    let replaced_at = Timestamp::from_unix_ms(later.expect("the time is in range") + 1);
-    (pool.members[1].left, pool.members[1].replaced_at) = (true, replaced_at);
+    let desktop = &fixture.desktop;
+    let without_boreas = |mut pool: ClusterConfig| {
+        pool.members[1].left = true;
+        pool
+    };
+    let has_boreas = |agent: &MockAgent| {
+        let pool = agent.state().pool.clone();
+        pool.is_some_and(|pool| pool.member(Uuid::from_u128(2)).is_some())
+    };
+
+    let pool = without_boreas(pool_of(10, &[1, 2, 3]));
     set_pool(&fixture.agent, pool.clone());
-    set_pool(&retired, pool_of(20, &[2]));
-    (fixture.desktop)
+    let boreas = fixture.add_boreas().await;
+    set_pool(&boreas, pool);
+    let rejoined = async {
+        while !has_boreas(&fixture.agent) || !has_boreas(&boreas) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let rejoined = tokio::time::timeout(Duration::from_secs(30), rejoined).await;
+    rejoined.expect("the added host joins");
+
+    // Someone else removes it.
+    let pool = fixture.agent.state().pool.clone();
+    let pool = without_boreas(pool.expect("the host is in a pool"));
+    set_pool(&fixture.agent, pool.clone());
+    set_pool(&boreas, pool_of(30, &[2]));
+    desktop
         .wait_until("the host is gone", |snapshot| snapshot.hosts.len() == 1)
         .await;
     assert_eq!(fixture.agent.state().pool, Some(pool));

@@ -48,7 +48,7 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
         let is_converged = memberships
             .windows(2)
             .all(|pair| pair.first().map(revision) == pair.last().map(revision));
-        // Any change may be the replacement of a host that is down.
+        // Any change may be the removal of a host that is down.
         let has_host_down = app
             .pool()
             .read(|view| view.hosts().any(|host| !is_connected(host)));

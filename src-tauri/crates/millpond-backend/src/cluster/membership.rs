@@ -4,6 +4,8 @@
 //! The app stores no membership data itself, so any desktop app that reaches one host can discover the pool
 //! from it.
 
+use std::collections::BTreeMap;
+
 use api::client::RequestContext;
 use api::membership::{JoiningHost, converge};
 use api::{Author, ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMember, PoolMembership};
@@ -52,40 +54,93 @@ pub(crate) async fn sync_cluster_config(app: &App) {
             }
         }
     }
-    for host in &hosts {
-        let Some(agent) = reported
-            .iter()
-            .find_map(|(_, config)| find_replaced(config, host))
-        else {
-            continue;
-        };
-        reported.retain(|(joining, _)| joining.machine != agent);
-        if host.address != HostAddress::Local
-            && let Err(error) = hosts::remove(app.hosts(), app.history(), host.id, &host.name).await
-        {
-            tracing::warn!(host = %host.name, %error, "cannot remove a host that has been replaced");
+
+    Box::pin(drop_removed_hosts(app, &hosts, &mut reported)).await;
+
+    for (agent, config) in converge(&reported, clock::now()) {
+        let host = hosts.iter().find(|host| agent_id(host) == Some(agent));
+        let Some(host) = host else { continue };
+        match push_cluster_config(app, host.id, config).await {
+            Ok(config) => {
+                let report = reported.iter_mut().find(|(joining, _)| joining.machine == agent);
+                if let Some((_, reported)) = report {
+                    *reported = config;
+                }
+            }
+            Err(error) => tracing::warn!(host = %host.name, %error, "cannot push the cluster configuration"),
         }
     }
-    for (agent, config) in converge(&reported, clock::now()) {
-        let host = hosts
-            .iter()
-            .find(|host| host.info.as_ref().is_some_and(|reported| reported.id == agent));
-        let Some(host) = host else { continue };
-        if let Err(error) = push_cluster_config(app, host.id, config).await {
-            tracing::warn!(host = %host.name, %error, "cannot push the cluster configuration");
+
+    // An invitation counts once, or it would undo a later removal.
+    for host in &hosts {
+        if agent_id(host).is_some_and(|agent| has_joined(&reported, agent)) {
+            app.hosts().invitations().remove(&host.id);
         }
     }
 }
 
-/// Returns the ID of a host's agent if another host has replaced it, and the user has not added it again since.
-fn find_replaced(config: &ClusterConfig, host: &PoolHost) -> Option<Uuid> {
-    let agent = host.info.as_ref()?.id;
-    let member = config
-        .members
-        .iter()
-        .find(|member| member.machine == agent && member.left)?;
-    let added_at_s = host.id.get_timestamp().map_or(0, |added_at| added_at.to_unix().0);
-    (i64::try_from(added_at_s).ok()? * 1000 < member.replaced_at?.unix_ms()).then_some(agent)
+/// The cluster configuration of each host that has answered.
+type Reports = Vec<(JoiningHost, ClusterConfig)>;
+
+fn agent_id(host: &PoolHost) -> Option<Uuid> {
+    host.info.as_ref().map(|info| info.id)
+}
+
+/// Stops managing the hosts that someone has removed from the pool, which [`converge`] would add again.
+async fn drop_removed_hosts(app: &App, hosts: &[PoolHost], reported: &mut Reports) {
+    let mut removed = Vec::new();
+    for host in hosts {
+        let Some(info) = &host.info else { continue };
+
+        // A gateway has left the pool only for as long as it is one.
+        if info.door.is_some() {
+            app.hosts().invitations().insert(host.id);
+        }
+
+        let is_invited = app.hosts().invitations().contains(&host.id);
+        if !is_invited && is_removed(reported, info.id) {
+            removed.push((host, info.id));
+        }
+    }
+
+    for (host, agent) in removed {
+        reported.retain(|(joining, _)| joining.machine != agent);
+
+        // This computer is always listed, and the web console's list follows the pool by itself.
+        if matches!(host.address, HostAddress::Ssh { .. })
+            && let Err(error) = hosts::remove(app.hosts(), app.history(), host.id, &host.name).await
+        {
+            tracing::warn!(host = %host.name, %error, "cannot remove a host that has left the pool");
+        }
+    }
+}
+
+/// Returns each reported pool, with all that its hosts know of it.
+fn merge_reports(reported: &Reports) -> BTreeMap<Uuid, ClusterConfig> {
+    let mut pools = BTreeMap::<Uuid, ClusterConfig>::new();
+    for (_, config) in reported {
+        let pool = pools.entry(config.id).or_insert_with(|| config.clone());
+        *pool = pool.merged(config);
+    }
+    pools
+}
+
+/// Returns whether a host is a member of a pool with others.
+fn has_joined(reported: &Reports, agent: Uuid) -> bool {
+    let own = reported.iter().find(|(joining, _)| joining.machine == agent);
+    let pool = own.and_then(|(_, config)| merge_reports(reported).remove(&config.id));
+    pool.is_some_and(|pool| pool.member(agent).is_some() && !pool.is_alone(agent))
+}
+
+/// Returns whether a pool records that a host has left, and the host has joined no other since.
+fn is_removed(reported: &Reports, agent: Uuid) -> bool {
+    let has_left = |pool: &ClusterConfig| {
+        pool.members
+            .iter()
+            .any(|member| member.machine == agent && member.left)
+            && pool.enabled_gateways().all(|gateway| gateway.machine != agent)
+    };
+    merge_reports(reported).values().any(has_left) && !has_joined(reported, agent)
 }
 
 fn joining_host(agent_id: Uuid, host: &PoolHost) -> JoiningHost {
@@ -181,8 +236,7 @@ pub(crate) async fn check_images_stay(app: &App, id: Uuid) -> Result<(), AppErro
     Err(AppError::HasLastImages { host, images })
 }
 
-/// Records on another member that a host has left the pool. If another desktop app still manages the host,
-/// that app adds it again.
+/// Records on another member that a host has left the pool.
 ///
 /// # Errors
 /// Fails if members are connected and none of them records it. The host then still has a member's access.

@@ -150,6 +150,7 @@ async fn try_add(
 
     credentials.prompter = None;
     if let Some(id) = existing_id {
+        hosts.invitations().insert(id);
         let host = restart_session(hosts, id, established, credentials).await?;
         return Ok(AddHostOutcome::Added { host });
     }
@@ -330,6 +331,7 @@ async fn register_host(
         .recorder
         .record_host_event(ActivityKind::HostAdded, &saved.name, None)
         .await;
+    hosts.invitations().insert(id);
     hosts.start_session(saved, credentials, Some(established));
     hosts.wait_for_host(id, SESSION_START_TIMEOUT).await
 }

@@ -6,7 +6,7 @@ pub(crate) mod prompts;
 pub mod state;
 pub mod task;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ const CONCURRENT_DIALS_MAX: usize = 32;
 pub struct HostSessions {
     pub(crate) shared: Arc<SessionContext>,
     sessions: Mutex<HashMap<Uuid, SessionHandle>>,
+    invitations: Mutex<HashSet<Uuid>>,
     tasks: TaskTracker,
     stop: CancellationToken,
     pub(crate) pending_prompts: prompts::PendingPrompts,
@@ -61,10 +62,17 @@ impl HostSessions {
                 dial_permits: Semaphore::new(CONCURRENT_DIALS_MAX),
             }),
             sessions: Mutex::default(),
+            invitations: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             pending_prompts: prompts::PendingPrompts::default(),
         }
+    }
+
+    /// Returns the hosts that may join the pool even if it has removed them before, because the user has just added
+    /// them.
+    pub(crate) fn invitations(&self) -> MutexGuard<'_, HashSet<Uuid>> {
+        self.invitations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds the host to the pool view and starts its session. Uses the connection `initial` if the caller has

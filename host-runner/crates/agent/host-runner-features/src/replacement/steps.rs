@@ -526,7 +526,7 @@ impl Step<'_> {
             settings.hosts.push(new);
             client.enable_web_console(&context, &settings).await?;
         }
-        // Marked first, because a desktop app would add a host that is merely removed back within seconds.
+        // Marked first, because the removal of an unmarked host is refused while it stores pinned backups.
         let mut pool = client.pool(&context).await?;
         if let Some(member) = pool
             .members

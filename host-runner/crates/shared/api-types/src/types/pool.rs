@@ -245,7 +245,7 @@ pub struct PoolMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub asleep: Option<HostSuspension>,
-    /// When another host took this one's place. A desktop app that managed it then does not add it again.
+    /// When another host took this one's place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub replaced_at: Option<Timestamp>,
