@@ -478,8 +478,16 @@ async fn template_survives_export_and_import() {
     let title = "Web server".to_owned();
     let save = Command::TemplateSave { title, request };
     let saved: Template = fixture.desktop.call(save).await.expect("save template");
-    let export = Command::TemplateExport { id: saved.id.clone() };
-    let SavedFile { path } = fixture.desktop.call(export).await.expect("export template");
+    let export = |with_scripts| Command::TemplateExport {
+        id: saved.id.clone(),
+        with_scripts,
+    };
+    let refused = fixture.desktop.call::<SavedFile>(export(false)).await;
+    assert_eq!(
+        refused.expect_err("user data needs consent").error.code,
+        ErrorCode::WrongState
+    );
+    let SavedFile { path } = fixture.desktop.call(export(true)).await.expect("export template");
     let imported: Template = fixture
         .desktop
         .call(Command::TemplateRead { path: path.clone() })
@@ -491,6 +499,7 @@ async fn template_survives_export_and_import() {
 
     let export_builtin = Command::TemplateExport {
         id: "tiny-linux".to_owned(),
+        with_scripts: false,
     };
     let result = fixture.desktop.call::<SavedFile>(export_builtin).await;
     assert_eq!(

@@ -85,7 +85,10 @@ async fn template_keeps_hardware_but_not_its_identifiers() {
         (true, None, None)
     );
 
-    let export = Command::TemplateExport { id: saved.id };
+    let export = Command::TemplateExport {
+        id: saved.id,
+        with_scripts: false,
+    };
     let SavedFile { path } = desktop.call(export).await.expect("export template");
     let text = std::fs::read_to_string(&path).expect("read exported file");
     let read = Command::TemplateRead { path: path.clone() };

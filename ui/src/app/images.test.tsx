@@ -211,6 +211,21 @@ it('saves the form as a template, which can be removed and restored', async () =
   expect(await findMenu()).toBeVisible();
 });
 
+it('exports a template with a command only once the user confirms it', async () => {
+  const refusal: ApiError = { code: 'wrong_state', message: 'has a command', details: { why: 'has_scripts' } };
+  const app = openScene('one_running', {
+    templates: [{ ...TINY, id: 'own-1', title: 'Cache' }],
+    refuse: (command) => (command.name === 'template_export' && !command.args.with_scripts ? refusal : undefined),
+  });
+  session = app.session;
+  fireEvent.contextMenu(await within(screen.getByRole('navigation', { name: 'Templates' })).findByRole('button', { name: 'Cache' }));
+  await app.user.click(await screen.findByRole('menuitem', { name: 'Export to file' }));
+  expect(await screen.findByText(/may contain passwords/)).toBeVisible();
+
+  await app.user.click(screen.getByRole('button', { name: 'Export anyway' }));
+  expect(await screen.findByText(/^Saved as .*\.json$/)).toBeVisible();
+});
+
 it('exports a template to a file and opens an imported one for review', async () => {
   const spec = { ...TINY.spec, image: 'shop', disks: [{ size_mib: 1024, limit: { mib_per_second: 20 } }, { size_mib: 2048 }] };
   const imported = { ...TINY, id: '', title: 'Shop', name_prefix: 'shop', spec };
@@ -220,7 +235,7 @@ it('exports a template to a file and opens an imported one for review', async ()
   const templateList = screen.getByRole('navigation', { name: 'Templates' });
   fireEvent.contextMenu(await within(templateList).findByRole('button', { name: 'Web server' }));
   await user.click(await screen.findByRole('menuitem', { name: 'Export to file' }));
-  expect(platform.commands.at(-1)).toEqual({ name: 'template_export', args: { id: 'own-1' } });
+  expect(platform.commands.at(-1)).toEqual({ name: 'template_export', args: { id: 'own-1', with_scripts: false } });
   expect(await screen.findByText(/^Saved as .*\.json$/)).toBeVisible();
 
   act(() => platform.emit({ kind: 'file_dropped', path: '/home/ada/shop.json', x: 0, y: 0 }));

@@ -4,10 +4,10 @@ import type { Template } from '../api/generated/contract';
 import { fitTemplateToImage, listUsableImages } from '../domain/images';
 import type { Platform } from '../platform';
 import { downloadFile } from './download';
-import { showCommandError } from './instances';
+import { describeCommandError, showCommandError } from './instances';
 import type { PoolStore } from './pool';
 import { readBase64 } from './readBase64';
-import type { ToastStore } from './toasts';
+import { offerAction, type ToastStore } from './toasts';
 import { toInstanceRequest, type ViewStore } from './view';
 
 /** Fits into a command. A longer file is no template, and its beginning is refused as one. */
@@ -78,19 +78,27 @@ export async function openTemplateFile({ platform, toasts, view }: Dependencies,
   }
 }
 
-/** Exports a template to a file and shows the file's path. In the web console, the file is a download. */
-export async function exportTemplate({ platform, toasts }: Dependencies, { id }: Template): Promise<void> {
+/**
+ * Exports a template to a file and shows the file's path. In the web console, the file is a download. A template with a
+ * command or user data is refused, until the user confirms that they have no passwords.
+ */
+export async function exportTemplate(dependencies: Dependencies, template: Template, withScripts = false): Promise<void> {
+  const { platform, toasts } = dependencies;
+  const request = { id: template.id, with_scripts: withScripts };
   try {
     if (platform.account) {
-      const { name, text } = await platform.call('template_file_get', { id });
+      const { name, text } = await platform.call('template_file_get', request);
       downloadFile(toasts, name, 'application/json', text);
       return;
     }
 
-    const { path } = await platform.call('template_export', { id });
+    const { path } = await platform.call('template_export', request);
     toasts.getState().show({ kind: 'said', message: { key: 'palette.exported', values: { path } } });
   } catch (thrown) {
-    showCommandError(toasts, thrown);
+    const body = describeCommandError(thrown);
+    if (body.kind === 'error' && body.error.details['why'] === 'has_scripts')
+      offerAction(toasts, body, { label: { key: 'templates.export.with_scripts' }, run: () => void exportTemplate(dependencies, template, true) });
+    else toasts.getState().show(body);
   }
 }
 

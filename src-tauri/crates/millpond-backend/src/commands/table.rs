@@ -127,11 +127,13 @@ commands! { |app, context|
     /// Deletes a custom template.
     TemplateRemove { id: String } -> (), write() => app.history().delete_template(&id).await?;
 
-    /// Exports a custom template to a file.
-    TemplateExport { id: String } -> SavedFile, write().on_desktop() => template_files::export(app, &id).await?;
+    /// Exports a custom template to a file. One with a command or user data needs `with_scripts`.
+    TemplateExport { id: String, with_scripts: bool } -> SavedFile, write().on_desktop()
+        => template_files::export(app, &id, with_scripts).await?;
 
     /// Returns the file of a custom template, for a browser to save.
-    TemplateFileGet { id: String } -> TextFile, read() => template_files::to_file(app, &id).await?;
+    TemplateFileGet { id: String, with_scripts: bool } -> TextFile, read()
+        => template_files::to_file(app, &id, with_scripts).await?;
 
     /// Like `template_read`, for the contents of a file that a browser has opened.
     TemplateFileParse { name: String, base64: String } -> Template, read() => template_files::parse_upload(&name, &base64)?;

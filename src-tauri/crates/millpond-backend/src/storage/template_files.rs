@@ -5,6 +5,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use api::{ApiError, ErrorCode, InstanceSpec};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pool_ops::template_file::{FILE_BYTES_MAX, TemplateFile};
@@ -21,8 +22,24 @@ const SLUG_CHARS_MAX: usize = 40;
 /// Highest number appended to make a file name unique.
 const NAME_SUFFIX_MAX: u32 = 99;
 
+/// Returns whether a spec has a command or user data. Either may contain a password, and unlike the value of a variable,
+/// neither can be left out without changing what runs.
+fn has_scripts(spec: &InstanceSpec) -> bool {
+    let has_user_data = (spec.first_boot.as_ref()).is_some_and(|cloud_init| cloud_init.user_data.is_some());
+
+    let mut commands = spec.container.iter().flat_map(|settings| {
+        let health_check = settings.health_check.as_ref().map(|check| &check.command);
+        [
+            settings.entrypoint.as_ref(),
+            settings.command.as_ref(),
+            health_check,
+        ]
+    });
+    has_user_data || commands.any(|command| command.is_some_and(|words| !words.is_empty()))
+}
+
 /// Returns one of the user's templates as a file.
-pub(crate) async fn to_file(app: &App, id: &str) -> Result<TextFile, AppError> {
+pub(crate) async fn to_file(app: &App, id: &str, with_scripts: bool) -> Result<TextFile, AppError> {
     let templates = app.history().templates().await?;
     let found = templates.into_iter().find(|template| template.id == id);
     let (title, template) = found
@@ -31,6 +48,12 @@ pub(crate) async fn to_file(app: &App, id: &str) -> Result<TextFile, AppError> {
             field: "id",
             rule: "must be a custom template",
         })?;
+    if !with_scripts && has_scripts(&template.spec) {
+        let message = "the template has a command or user data, which may contain passwords; check them, then confirm the export";
+        let refusal = ApiError::new(ErrorCode::WrongState, message).with("why", "has_scripts");
+        return Err(AppError::Export(refusal));
+    }
+
     let name = format!("{}.json", file_name(&title));
     let image_origin = app.pool().read(|view| {
         let mut images = view.hosts().flat_map(|host| &host.images);
@@ -47,8 +70,8 @@ pub(crate) async fn to_file(app: &App, id: &str) -> Result<TextFile, AppError> {
 }
 
 /// Writes that file to the export directory.
-pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
-    let TextFile { name, text } = to_file(app, id).await?;
+pub(crate) async fn export(app: &App, id: &str, with_scripts: bool) -> Result<SavedFile, AppError> {
+    let TextFile { name, text } = to_file(app, id, with_scripts).await?;
 
     let dir = scheduling::export_dir(app);
     let path = write_new(&dir, name.trim_end_matches(".json"), &text)
@@ -135,6 +158,21 @@ fn invalid_data(cause: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_command_of_a_container_needs_consent() {
+        let has = |container: serde_json::Value| {
+            let mut spec = InstanceSpec::new("cache", "redis", 1, api::Mib(64));
+            spec.container = Some(serde_json::from_value(container).expect("valid settings"));
+            has_scripts(&spec)
+        };
+        let words = ["--requirepass", "secret"];
+
+        assert!(!has(serde_json::json!({"environment": {"PASSWORD": "secret"}})));
+        assert!(has(serde_json::json!({"command": words})));
+        assert!(has(serde_json::json!({"entrypoint": words})));
+        assert!(has(serde_json::json!({"health_check": {"command": words}})));
+    }
 
     #[tokio::test]
     async fn export_names_file_after_title_without_overwriting() {
