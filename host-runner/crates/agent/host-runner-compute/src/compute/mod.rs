@@ -35,3 +35,4 @@ pub mod spec_copy;
 pub mod start_checks;
 pub mod startup;
 pub mod storage_pools;
+pub mod throwaways;

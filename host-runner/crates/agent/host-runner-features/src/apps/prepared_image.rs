@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::guest::{AppGuest, JobState};
 use crate::compute::manager::InstanceManager;
+use crate::compute::throwaways::BUILDER_PREFIX;
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock;
@@ -36,7 +37,6 @@ const NEW_APP_AGE_MAX: SignedDuration = SignedDuration::from_hours(6);
 const BUILD_TIMEOUT: Duration = Duration::from_hours(2);
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
 
-const BUILDER_PREFIX: &str = "prepare-apps-";
 const BUILDER_USER: &str = "millpond-builder";
 const BUILDER_MEMORY: Mib = Mib(768);
 

@@ -7,6 +7,7 @@ use api::{RunState, TaskState, is_throwaway};
 use futures::future::join_all;
 
 use super::guest::{Agent, context};
+use crate::compute::throwaways::is_from_self_test;
 
 const PASSES_MAX: u32 = 60;
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,29 +53,29 @@ async fn remove_once(host: &Agent) -> Result<usize, ClientError> {
         }
     }
     for job in client.backup_jobs(&context).await?.jobs {
-        if is_throwaway(job.id) {
+        if is_from_self_test(job.id, &job.spec.name) {
             count(client.delete_backup_job(&context, job.id).await.map(drop));
         }
     }
     for instance in client.instances(&context).await? {
         match instance.state {
-            _ if !is_throwaway(instance.id) => {}
+            _ if !is_from_self_test(instance.id, &instance.spec.name) => {}
             RunState::Deleting => count(Ok(())),
             _ => count(client.delete(&context, instance.id).await),
         }
     }
     for instance in client.deleted_instances(&context).await? {
-        if is_throwaway(instance.id) {
+        if is_from_self_test(instance.id, &instance.spec.name) {
             count(client.remove_deleted(&context, instance.id).await);
         }
     }
     for replica in client.replicas(&context).await? {
-        if is_throwaway(replica.id) {
+        if is_from_self_test(replica.id, &replica.spec.name) {
             count(client.remove_replica(&context, replica.id).await);
         }
     }
     for point in client.restore_points(&context).await?.points {
-        if is_throwaway(point.info.instance) && point.taken_by == host.id {
+        if is_from_self_test(point.info.instance, &point.info.name) && point.taken_by == host.id {
             count(
                 client
                     .delete_restore_point(&context, &point.info.backup)

@@ -11,6 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use uuid::Uuid;
 
 use super::recorder::Finding;
+use crate::compute::throwaways::SELF_TEST_PREFIX;
 use crate::images::tiny;
 
 /// Lets the guests of a test reach each other, and no other instance.
@@ -88,7 +89,7 @@ impl Agent {
     /// Creates an instance on QEMU without a disk, unless `customize` changes that, and logs in.
     pub async fn boot(&self, customize: &(dyn Fn(&mut InstanceSpec) + Sync)) -> Result<Guest<'_>, Finding> {
         let id = api::throwaway_id(Uuid::now_v7());
-        let name = format!("self-test-{:08x}", id.as_u128() & 0xffff_ffff);
+        let name = format!("{SELF_TEST_PREFIX}{:08x}", id.as_u128() & 0xffff_ffff);
         let mut spec = InstanceSpec::new(&name, tiny::NAME, 1, MEMORY);
         (spec.engine, spec.placement.group) = (HypervisorRequest::Qemu, Some(GROUP.to_owned()));
         spec.note = Some("Created by the pool self-test, which deletes it".to_owned());
