@@ -517,11 +517,7 @@ fn spawn_background_tasks(
     tasks.spawn_boxed(Arc::clone(&api.labs).run(stop.clone()));
     tasks.spawn_boxed(crate::apps::watch(Arc::clone(&api.instances), stop.clone()));
     tasks.spawn_boxed(Arc::clone(&admission.facts).run(stop.clone()));
-    tasks.spawn_boxed(run_purge_loop(
-        recycle_bin,
-        Arc::clone(&api.instances.task_log),
-        stop.clone(),
-    ));
+    tasks.spawn_boxed(run_purge_loop(recycle_bin, stop.clone()));
     tasks.spawn_boxed(run_rbd_upkeep(admission.files.clone(), stop.clone()));
     tasks.spawn_boxed(SavedStateCache::new(&config.paths.state_dir).prune_periodically(stop.clone()));
     tasks.spawn_boxed(Arc::clone(storage_pools).run(

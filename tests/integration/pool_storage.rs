@@ -101,7 +101,7 @@ async fn disks_and_images_go_to_the_default_storage_and_leave_an_evacuated_one()
         .expect("agent responds");
 
     let plan = host.succeed("storage evacuate ssd --yes --wait --timeout 120");
-    assert!(plan.contains("lost with the disk: deleted"), "{plan}");
+    assert!(plan.contains("move to hdd, in the recycle bin"), "{plan}");
     let located = host
         .client
         .data_locations(&host.context)
@@ -122,8 +122,10 @@ async fn disks_and_images_go_to_the_default_storage_and_leave_an_evacuated_one()
     );
 
     host.succeed("storage remove ssd");
-    host.fail("recycle-bin restore deleted", REFUSED, "ssd is unavailable");
     shell(&host.netns, "umount /mnt/ssd");
+    host.succeed("recycle-bin restore deleted");
+    assert_eq!(storages_of(&show(&host, "deleted")), ["hdd"]);
+    host.succeed("instance start deleted");
     host.succeed("instance start plain");
     assert_eq!(show(&host, "plain").state, RunState::Running);
     host.fail(

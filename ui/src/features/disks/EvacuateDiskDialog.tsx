@@ -20,6 +20,7 @@ const STEP_ICONS: Readonly<Record<EvacuationAction['kind'], IconName>> = {
   move_disks: 'disk',
   migrate: 'migrate',
   move_replica: 'copy',
+  move_deleted: 'bin',
   stranded: 'error',
   unknown: 'arrow',
 };

@@ -60,7 +60,6 @@ export const tasks = {
   'task.kind.image_save': 'Save image {{name}}',
   'task.kind.image_copy': 'Copy image {{name}} from another host',
   'task.kind.storage_evacuation': 'Evacuate storage {{name}}',
-  'task.kind.retention': 'Keep the deleted instances of group {{name}}',
   'task.kind.disk_copy': 'Create the disk of {{name}}',
   'task.kind.replication': 'Replicate {{name}} to {{destination}}',
   'task.kind.migration': 'Migrate {{name}} to {{destination}}',

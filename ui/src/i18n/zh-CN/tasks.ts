@@ -63,7 +63,6 @@ export const tasks: InWords<typeof english> = {
   'task.kind.image_save': '保存镜像 {{name}}',
   'task.kind.image_copy': '从其他主机复制镜像 {{name}}',
   'task.kind.storage_evacuation': '疏散存储 {{name}}',
-  'task.kind.retention': '保留分组 {{name}} 的已删除实例',
   'task.kind.disk_copy': '创建 {{name}} 的磁盘',
   'task.kind.replication': '将 {{name}} 复制到 {{destination}}',
   'task.kind.migration': '将 {{name}} 迁移到 {{destination}}',

@@ -112,15 +112,14 @@ impl UserManager {
     /// A deleted instance frees its quota at once, but keeps its space for a week. Its user could otherwise fill the host
     /// by creating and deleting, and nothing is purged for space.
     pub async fn check_recycle_bin(&self, group: Option<&str>) -> Result<(), ApiError> {
-        let user = group.and_then(|group| self.limited_user(group));
-        let Some((limit, user)) = user.and_then(|user| Some((user.spec.quota.disk_mib?, user))) else {
+        let Some(user) = group.and_then(|group| self.limited_user(group)) else {
             return Ok(());
         };
 
         let (recycle_bin, group) = (Arc::clone(&self.instances.recycle_bin), user.group.clone());
-        let measured = spawn_blocking_thread(move || recycle_bin.occupied_by_group(&group)).await;
-        let occupied = measured.map_err(|error| InstanceError::from(error).to_api())?;
-        quota::check_deleted(&user, occupied.map_err(|error| error.to_api())?, limit)
+        let measured = spawn_blocking_thread(move || recycle_bin.usage_of_group(&group)).await;
+        let usage = measured.map_err(|error| InstanceError::from(error).to_api())?;
+        quota::check_deleted(&user, usage.map_err(|error| error.to_api())?)
     }
 
     /// Reserves a charge without a check, for a request that replaces an instance with an equal one.

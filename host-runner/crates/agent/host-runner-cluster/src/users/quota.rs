@@ -5,6 +5,12 @@ use std::collections::BTreeSet;
 use api::{ApiError, ErrorCode, Instance, InstanceSpec, Mib, Quota, QuotaCharge, QuotaUsage, RunState, User};
 use uuid::Uuid;
 
+use crate::compute::recycle_bin::GroupUsage;
+
+/// With this many instances in a host's recycle bin, a user gets no new ones there. Each takes up a directory, even
+/// without a disk.
+const DELETED_INSTANCES_MAX: u32 = 200;
+
 /// Returns the charge for an instance with this spec and no snapshots, or `None` if it has no group.
 pub fn charge_for_spec(instance: Uuid, spec: &InstanceSpec) -> Option<QuotaCharge> {
     Some(QuotaCharge {
@@ -122,13 +128,27 @@ pub fn check(
     Ok(is_growth)
 }
 
-/// Checks that the user's deleted instances, which occupy `occupied` on one host, are within the disk quota `limit`.
-pub fn check_deleted(user: &User, occupied: Mib, limit: Mib) -> Result<(), ApiError> {
-    if occupied <= limit {
-        return Ok(());
+/// Checks that the user's deleted instances on one host are neither too many nor beyond the disk quota.
+pub fn check_deleted(user: &User, deleted: GroupUsage) -> Result<(), ApiError> {
+    let name = user.spec.name.as_str();
+
+    let count = u32::try_from(deleted.entries).unwrap_or(u32::MAX);
+    if count >= DELETED_INSTANCES_MAX {
+        let message = format!(
+            "user {name} has {count} deleted instances on this host, and the limit is {DELETED_INSTANCES_MAX}; wait until they leave the recycle bin, or ask an administrator to purge them"
+        );
+        return Err(ApiError::new(ErrorCode::QuotaExceeded, message)
+            .with("user", name)
+            .with("resource", "deleted_instances")
+            .with("needed", 0_u32)
+            .with("used", count)
+            .with("limit", DELETED_INSTANCES_MAX));
     }
 
-    let name = user.spec.name.as_str();
+    let occupied = deleted.occupied;
+    let Some(limit) = user.spec.quota.disk_mib.filter(|limit| occupied > *limit) else {
+        return Ok(());
+    };
     let message = format!(
         "the deleted instances of user {name} occupy {occupied} on this host, more than the disk quota of {limit}; wait until they leave the recycle bin, or ask an administrator to purge them"
     );
@@ -254,13 +274,8 @@ mod tests {
         }
     }
 
-    /// Checks a request against a quota of 4 vCPUs. Returns `[needed, used]` if it is refused.
-    fn refusal(
-        instances: &[QuotaCharge],
-        concurrent: &[QuotaCharge],
-        request: &QuotaCharge,
-    ) -> Option<[u32; 2]> {
-        let user = User {
+    fn user_with_4_vcpus() -> User {
+        User {
             id: Uuid::nil(),
             spec: UserSpec {
                 quota: Quota {
@@ -272,9 +287,27 @@ mod tests {
             group: "mei-1".to_owned(),
             created_at: Timestamp::default(),
             changed_at: Timestamp::default(),
-        };
+        }
+    }
+
+    /// Checks a request against a quota of 4 vCPUs. Returns `[needed, used]` if it is refused.
+    fn refusal(
+        instances: &[QuotaCharge],
+        concurrent: &[QuotaCharge],
+        request: &QuotaCharge,
+    ) -> Option<[u32; 2]> {
+        let user = user_with_4_vcpus();
         let details = check(&user, instances, concurrent, request).err()?.details;
         Some(["needed", "used"].map(|key| serde_json::from_value(json!(details[key])).unwrap()))
+    }
+
+    #[test]
+    fn many_deleted_instances_stop_new_ones_even_without_a_disk_quota() {
+        let is_allowed = |entries| {
+            let occupied = Mib(1024);
+            check_deleted(&user_with_4_vcpus(), GroupUsage { entries, occupied }).is_ok()
+        };
+        assert_eq!([199, 200].map(is_allowed), [true, false]);
     }
 
     #[test]

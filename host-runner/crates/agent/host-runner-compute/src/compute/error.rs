@@ -15,6 +15,7 @@ use crate::images::ImageError;
 use crate::state::db::InstanceDbError;
 use crate::state::mac_address::MacAddress;
 use crate::state::validation::ValidationError;
+use crate::storage::disks::restore_incomplete;
 use crate::storage::pools::StorageError;
 use crate::sys::blocking::BlockingTaskError;
 use crate::sys::fs::FileError;
@@ -47,6 +48,13 @@ pub enum InstanceError {
     /// The recycle bin has no instance with this id.
     #[error("instance {id} is not in this host's recycle bin; it has been purged or was not deleted here")]
     NotInRecycleBin { id: Uuid },
+    #[error(
+        "deleted instance {id} is being restored, or moved off an evacuated storage; try again afterwards"
+    )]
+    DeletedInstanceBusy { id: Uuid },
+    /// The pool takes an instance with such an ID for disposable.
+    #[error("the ID {id} is reserved for the pool's temporary instances; generate another with `uuidgen`")]
+    ReservedId { id: Uuid },
     /// Another instance has this name.
     #[error("an instance named {name} already exists")]
     NameTaken { name: String },
@@ -74,6 +82,8 @@ pub enum InstanceError {
     /// The instance is being migrated to another host.
     #[error("the instance is being migrated to another host; cancel the migration or wait for it to finish")]
     Migrating,
+    #[error("{}", restore_incomplete().message)]
+    Restoring,
     /// The instance's firewall rules are not those that the request is based on.
     #[error("cannot change the firewall rules: someone else has changed them; read them again")]
     FirewallChanged,
@@ -285,7 +295,12 @@ impl InstanceError {
     pub fn to_api(&self) -> ApiError {
         let message = self.to_string();
         match self {
-            Self::InvalidId { .. } => ApiError::new(ErrorCode::MalformedRequest, message).with("field", "id"),
+            Self::InvalidId { .. } | Self::ReservedId { .. } => {
+                ApiError::new(ErrorCode::MalformedRequest, message).with("field", "id")
+            }
+            Self::DeletedInstanceBusy { .. } => {
+                ApiError::new(ErrorCode::WrongState, message).with("action", "restore")
+            }
             Self::Validation(error) => error.to_api(),
             Self::NotFound { id } | Self::NothingToUpdate { id } | Self::NotInRecycleBin { id } => {
                 ApiError::new(ErrorCode::InstanceNotFound, message).with("id", id.to_string())
@@ -317,6 +332,7 @@ impl InstanceError {
                     .with("action", *action)
             }
             Self::Migrating => ApiError::new(ErrorCode::WrongState, message).with("action", "move"),
+            Self::Restoring => restore_incomplete(),
             Self::FirewallChanged => {
                 ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "firewall")
             }

@@ -29,6 +29,7 @@ use crate::compute::start_checks::{
     AdmissionController, AdmissionInputs, Measurement, check_can_start, check_fits_host,
     check_network_available, check_ports_free,
 };
+use crate::compute::throwaways::check_id_not_reserved;
 use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
@@ -343,14 +344,15 @@ impl InstanceManager {
         Ok(record)
     }
 
-    /// Checks that an id without a record has neither a quarantined row, nor a stray directory, nor another group's
-    /// entry in the recycle bin, which deleting the new instance would replace.
+    /// Checks that an id without a record is not reserved, and has neither a quarantined row, nor a stray directory, nor
+    /// another group's entry in the recycle bin, which deleting the new instance would replace.
     pub(crate) fn check_id_unused(
         &self,
         id: Uuid,
         generation: u32,
         spec: &InstanceSpec,
     ) -> Result<(), InstanceError> {
+        check_id_not_reserved(id, &spec.name)?;
         if (self.recycle_bin.get(id))
             .is_some_and(|deleted| deleted.spec.placement.group != spec.placement.group)
         {
@@ -477,7 +479,7 @@ impl InstanceManager {
                 return Err(InstanceError::DiskShrink { generation });
             }
             if body.spec.disks != current.spec.disks {
-                check_not_moving_disk(current)?;
+                check_disks_not_reserved(current)?;
                 inputs.check_pools_available(&body.spec)?;
             }
             let can_apply_online = current.spec.can_change_online(&body.spec);
@@ -499,7 +501,7 @@ impl InstanceManager {
         record.generation = generation;
         let layer = safety_snapshots::prepare_container_change(&mut record, &body.spec, clock::now())?;
         if record.snapshots != current.snapshots {
-            check_not_moving_disk(current)?;
+            check_disks_not_reserved(current)?;
         }
         replace_spec(&mut record, body.spec.clone(), || self.new_mac(records));
         record.set_container_layer(layer);
@@ -654,6 +656,7 @@ impl InstanceManager {
     ///
     /// Not cancel-safe; see [`create`](Self::create).
     pub async fn restore(&self, id: Uuid, name: Option<String>) -> Result<Instance, InstanceError> {
+        let _lease = self.recycle_bin.lease(id)?;
         let manifest = self
             .recycle_bin
             .get(id)
@@ -715,6 +718,7 @@ impl InstanceManager {
                             snapshot_job: manifest.snapshot_job(),
                             app: manifest.app(),
                             restored: Some(Box::new(restoration)),
+                            restore: manifest.restore(),
                             ..InstanceIntent::stopped()
                         },
                         launch: manifest.last_launch(),
@@ -946,8 +950,11 @@ fn preserves_disks(current: &InstanceSpec, spec: &InstanceSpec) -> bool {
     current.disks.len() <= spec.disks.len() && pairs.all(is_preserved)
 }
 
-/// Checks that no disk move has the instance's disks to itself.
-pub fn check_not_moving_disk(record: &InstanceRecord) -> Result<(), InstanceError> {
+/// Checks that neither a restore nor a disk move has the instance's disks to itself.
+pub fn check_disks_not_reserved(record: &InstanceRecord) -> Result<(), InstanceError> {
+    if record.is_restoring() {
+        return Err(InstanceError::Restoring);
+    }
     if record.is_moving_disk() {
         return Err(DiskMoveError::InProgress.into());
     }

@@ -3,26 +3,27 @@
 //!
 //! The bin is a directory next to the instance directories. It is on the same file system, so deleting and
 //! restoring are renames. Its space is not free, and nothing is purged to make room: whoever needs the space is refused,
-//! and an administrator decides. Only a group's own deletions can push out its entries, which is reported.
+//! and an administrator decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use api::{ApiError, DeletedInstance, ErrorCode, Mib, TaskKind, Timestamp};
+use api::{DeletedInstance, Mib, Timestamp};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::compute::error::InstanceError;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::manifest::InstanceManifest;
-use crate::state::tasks::{TaskKey, TaskLog, TaskSpec};
+use crate::storage::disks::Disk;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 use crate::sys::fs::{FileError, create_private_dir, file_error, rename, sync_dir};
 use crate::sys::periodic::Periodic;
+use crate::sys::sparse::ProgressCallback;
 use crate::sys::steady_clock::{expiry_time, untrusted_jump_ms};
 
 /// [`RETENTION_PERIOD`] in days.
@@ -35,8 +36,6 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 const FUTURE_TOLERANCE_MS: i64 = 60_000;
 /// How long the summary of the entries is trusted, in case someone edits the directory.
 const SURVEY_LIFETIME: Duration = Duration::from_secs(3600);
-/// Limit on the entries of one placement group, whose user could otherwise add any number.
-const GROUP_ENTRIES_MAX: usize = 200;
 /// Suffix of a directory that is being purged.
 const PURGING_SUFFIX: &str = ".going";
 
@@ -60,6 +59,28 @@ pub struct RecycleBin {
     /// Held while an entry is renamed, so that a restore cannot race with a purge.
     /// It has the summary of the entries, unless one was added or changed since.
     rename_lock: Mutex<Option<Arc<Survey>>>,
+    /// The entries that have an [`EntryLease`].
+    leased: Mutex<BTreeSet<Uuid>>,
+}
+
+/// The sole right to restore an entry or to move its disks. A restore relies on the storages that the manifest names.
+#[derive(Debug)]
+pub struct EntryLease<'a> {
+    bin: &'a RecycleBin,
+    id: Uuid,
+}
+
+impl Drop for EntryLease<'_> {
+    fn drop(&mut self) {
+        self.bin.leased().remove(&self.id);
+    }
+}
+
+/// What the entries of one placement group take up, on all storages of this host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupUsage {
+    pub entries: usize,
+    pub occupied: Mib,
 }
 
 /// What an idle pass and a quota check need to know of the entries, so that they do not read them.
@@ -73,14 +94,6 @@ struct Survey {
     entries_by_group: BTreeMap<String, Vec<Uuid>>,
 }
 
-impl Survey {
-    fn has_full_group(&self) -> bool {
-        self.entries_by_group
-            .values()
-            .any(|entries| entries.len() > GROUP_ENTRIES_MAX)
-    }
-}
-
 impl RecycleBin {
     /// Opens the recycle bin and completes any purge that a previous agent left unfinished. The bin's
     /// directory exists only while it has entries.
@@ -89,6 +102,7 @@ impl RecycleBin {
             files: files.clone(),
             root: files.recycle_bin_dir(),
             rename_lock: Mutex::default(),
+            leased: Mutex::default(),
         };
         for entry in bin.entries()? {
             if entry.to_string_lossy().ends_with(PURGING_SUFFIX)
@@ -107,6 +121,18 @@ impl RecycleBin {
         let mut guard = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
         *guard = None;
         guard
+    }
+
+    fn leased(&self) -> MutexGuard<'_, BTreeSet<Uuid>> {
+        self.leased.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails while the entry is being restored or moved.
+    pub fn lease(&self, id: Uuid) -> Result<EntryLease<'_>, InstanceError> {
+        if !self.leased().insert(id) {
+            return Err(InstanceError::DeletedInstanceBusy { id });
+        }
+        Ok(EntryLease { bin: self, id })
     }
 
     fn survey(&self) -> Result<Arc<Survey>, FileError> {
@@ -261,16 +287,90 @@ impl RecycleBin {
         self.files.occupied_on_pools(&self.entry_dir(id))
     }
 
-    /// Returns the space that the entries of a placement group occupy, on all storages of this host. Blocks.
-    pub fn occupied_by_group(&self, group: &str) -> Result<Mib, FileError> {
+    /// Measures the entries of a placement group. Blocks.
+    pub fn usage_of_group(&self, group: &str) -> Result<GroupUsage, FileError> {
         let survey = self.survey()?;
-        let entries = survey.entries_by_group.get(group).into_iter().flatten();
+        let entries = survey.entries_by_group.get(group).map_or(&[][..], Vec::as_slice);
 
-        let occupied = entries.flat_map(|id| {
+        let occupied = entries.iter().flat_map(|id| {
             let local = InstanceFiles::occupied_in(&self.entry_dir(*id));
             self.occupied_on_pools(*id).into_values().chain([local])
         });
-        Ok(occupied.sum())
+        Ok(GroupUsage {
+            entries: entries.len(),
+            occupied: occupied.sum(),
+        })
+    }
+
+    /// Moves one disk of an entry, with its snapshots, to another storage of files. Blocks.
+    ///
+    /// The manifest names the source until the copy is complete, so an interruption loses nothing.
+    pub fn move_disk(
+        &self,
+        id: Uuid,
+        index: usize,
+        target: Option<&str>,
+        on_progress: ProgressCallback<'_>,
+    ) -> Result<(), InstanceError> {
+        let _lease = self.lease(id)?;
+        let dir = self.entry_dir(id);
+        let entry = || self.get(id).ok_or(InstanceError::NotInRecycleBin { id });
+
+        // Under the lock, or the directory of an entry that has just been purged would be created again.
+        let (before, target_dir) = {
+            let _guard = self.lock_renames();
+            (entry()?, self.files.ensure_disk_dir(id, &dir, target)?)
+        };
+        let source = match before.spec.disks.get(index) {
+            Some(disk) if disk.storage.as_deref() != target => disk.storage.as_deref(),
+            _ => return Ok(()),
+        };
+
+        // An interrupted move may have left layers that have been merged since.
+        let from = Disk::in_dir(&self.files.resolve_disk_dir(&dir, source)?, index);
+        let to = Disk::in_dir(&target_dir, index);
+        evict(&before, index, target, &target_dir)?;
+        if let Err(error) = from.copy_to(&to, &snapshot_layers(&before, index), on_progress) {
+            // The cause of the failure says more than that of a failed cleanup.
+            let _removed = self.remove_copy(&before, index, target);
+            return Err(error.into());
+        }
+
+        let after = {
+            let _guard = self.lock_renames();
+            let mut manifest = entry()?;
+            if let Some(disk) = manifest.spec.disks.get_mut(index) {
+                disk.storage = target.map(str::to_owned);
+            }
+            manifest.write(&dir)?;
+            manifest
+        };
+        Ok(self.remove_copy(&after, index, source)?)
+    }
+
+    /// Removes the copy of a disk from a storage other than the one that `manifest` names for it.
+    fn remove_copy(
+        &self,
+        manifest: &InstanceManifest,
+        index: usize,
+        storage: Option<&str>,
+    ) -> Result<(), FileError> {
+        let dir = self.entry_dir(manifest.id);
+        let is_used = manifest
+            .spec
+            .disks
+            .iter()
+            .any(|disk| disk.storage.as_deref() == storage);
+
+        match storage {
+            Some(name) if !is_used => self.files.remove_disk_dir(&dir, name),
+            _ => evict(
+                manifest,
+                index,
+                storage,
+                &self.files.resolve_disk_dir(&dir, storage)?,
+            ),
+        }
     }
 
     /// Permanently removes an entry. Succeeds if it does not exist.
@@ -297,32 +397,15 @@ impl RecycleBin {
         let _removed = std::fs::remove_dir(&self.root);
     }
 
-    /// Purges expired entries, and the oldest ones beyond their group's limit. `on_early_purge` learns of the latter.
-    fn purge_due(
-        &self,
-        now: Timestamp,
-        on_early_purge: &mut dyn FnMut(&DeletedInstance),
-    ) -> Result<(), FileError> {
-        let survey = self.survey()?;
-        if !survey.has_full_group() && survey.first_expiry.is_none_or(|first| first > now) {
+    fn purge_expired(&self, now: Timestamp) -> Result<(), FileError> {
+        if self.survey()?.first_expiry.is_none_or(|first| first > now) {
             return Ok(());
         }
 
-        let mut counts = BTreeMap::<String, usize>::new();
         for entry in self.list()? {
-            let count = entry.spec.placement.group.clone().map_or(0, |group| {
-                *counts.entry(group).and_modify(|count| *count += 1).or_insert(1)
-            });
-            let has_expired = entry.kept_until <= now;
-            let is_due = has_expired || count > GROUP_ENTRIES_MAX;
-            if !is_due || self.files.check_pools_available(&entry.spec.disks).is_err() {
-                continue;
-            }
-
-            tracing::info!(instance = %entry.id, name = entry.spec.name, has_expired, "purging deleted instance");
-            self.purge(entry.id)?;
-            if !has_expired {
-                on_early_purge(&entry);
+            if entry.kept_until <= now && self.files.check_pools_available(&entry.spec.disks).is_ok() {
+                tracing::info!(instance = %entry.id, name = entry.spec.name, "purging deleted instance");
+                self.purge(entry.id)?;
             }
         }
         Ok(())
@@ -367,10 +450,8 @@ impl RecycleBin {
         Ok(())
     }
 
-    fn maintain(&self, task_log: &TaskLog) -> Result<(), FileError> {
-        self.purge_due(expiry_time(RETENTION_PERIOD), &mut |entry| {
-            report_early_purge(task_log, entry);
-        })?;
+    fn maintain(&self) -> Result<(), FileError> {
+        self.purge_expired(expiry_time(RETENTION_PERIOD))?;
         self.date_undated_entries(clock::now())?;
         if untrusted_jump_ms() == 0 {
             self.redate_future_entries(clock::now())?;
@@ -379,36 +460,41 @@ impl RecycleBin {
     }
 }
 
-/// Leaves a failed task, which stays until an administrator dismisses it.
-fn report_early_purge(task_log: &TaskLog, entry: &DeletedInstance) {
-    let name = &entry.spec.name;
-    let group = entry.spec.placement.group.as_deref().unwrap_or_default();
-    let message = format!(
-        "purged {name} from the recycle bin early, because group {group} has deleted more than {GROUP_ENTRIES_MAX} instances on this host since"
-    );
+fn snapshot_layers(manifest: &InstanceManifest, index: usize) -> BTreeSet<String> {
+    let snapshots = manifest.snapshots.iter().filter(|snapshot| !snapshot.deleting);
+    snapshots
+        .filter_map(|snapshot| snapshot.layers.get(index).cloned())
+        .collect()
+}
 
-    // One task per group, so that a loop of deletions does not push other tasks out of the log.
-    let key = TaskKey {
-        kind: TaskKind::Retention,
-        subject: group.to_owned(),
-    };
-    let error = ApiError::new(ErrorCode::QuotaExceeded, message)
-        .with("why", "recycle_bin")
-        .with("name", name.as_str())
-        .with("limit", GROUP_ENTRIES_MAX.to_string());
-    task_log.fail(TaskSpec::new(key, group), error);
+/// Removes a disk's files from `disk_dir`, and spares those of the disks that `manifest` has on that `storage`.
+fn evict(
+    manifest: &InstanceManifest,
+    index: usize,
+    storage: Option<&str>,
+    disk_dir: &Path,
+) -> Result<(), FileError> {
+    let (mut remaining, mut snapshots) = (Vec::new(), BTreeSet::new());
+    for (other, disk) in manifest.spec.disks.iter().enumerate() {
+        if disk.storage.as_deref() == storage {
+            remaining.push(Disk::in_dir(disk_dir, other));
+            snapshots.extend(snapshot_layers(manifest, other));
+        }
+    }
+
+    Disk::in_dir(disk_dir, index).evict(&remaining, &snapshots)
 }
 
 /// Purges the entries that are due, until `cancel` fires. Failures are logged and retried.
-pub async fn run_purge_loop(recycle_bin: Arc<RecycleBin>, task_log: Arc<TaskLog>, cancel: CancellationToken) {
+pub async fn run_purge_loop(recycle_bin: Arc<RecycleBin>, cancel: CancellationToken) {
     let mut schedule = Periodic::fixed_rate(PURGE_INTERVAL, &cancel);
     while schedule.next_pass().await {
         if !recycle_bin.root.exists() {
             continue;
         }
 
-        let (recycle_bin, task_log) = (Arc::clone(&recycle_bin), Arc::clone(&task_log));
-        let result = match spawn_blocking_thread(move || recycle_bin.maintain(&task_log)).await {
+        let recycle_bin = Arc::clone(&recycle_bin);
+        let result = match spawn_blocking_thread(move || recycle_bin.maintain()).await {
             Ok(result) => result.map_err(InstanceError::from),
             Err(error) => Err(error.into()),
         };
@@ -466,8 +552,7 @@ mod tests {
     }
 
     fn purge_at(bin: &RecycleBin, now: Timestamp) {
-        bin.purge_due(now, &mut |entry| panic!("{} is purged early", entry.spec.name))
-            .unwrap();
+        bin.purge_expired(now).unwrap();
     }
 
     #[test]
@@ -557,26 +642,53 @@ mod tests {
     }
 
     #[test]
-    fn full_group_loses_only_its_own_oldest_entry_and_that_is_reported() {
-        let (dir, files, bin) = open_bin();
-        let template = bin.get(delete(&files, &bin, "payroll", 2)).unwrap();
-        for number in 0..=GROUP_ENTRIES_MAX {
-            let mut manifest = template.clone();
+    fn group_keeps_any_number_of_entries() {
+        let (_dir, files, bin) = open_bin();
+        let mut manifest = bin.get(delete(&files, &bin, "payroll", 2)).unwrap();
+        manifest.spec.placement.group = Some("mei".to_owned());
+        for _ in 0..250 {
             manifest.id = Uuid::now_v7();
-            manifest.spec.name = format!("mei-{number}");
-            manifest.spec.placement.group = Some("mei".to_owned());
-            manifest.deleted_at = Some(in_days(if number == 0 { -1 } else { 0 }));
             std::fs::create_dir(bin.entry_dir(manifest.id)).unwrap();
             manifest.write(&bin.entry_dir(manifest.id)).unwrap();
         }
 
-        let task_log = TaskLog::open(dir.path(), &Arc::new(crate::state::events::EventLog::new(1)));
-        bin.maintain(&task_log).unwrap();
+        bin.maintain().unwrap();
 
-        let kept = names(&bin);
-        assert!(kept.contains(&"payroll".to_owned()) && !kept.contains(&"mei-0".to_owned()));
-        let [task] = task_log.list().try_into().unwrap();
-        assert!(task.error.unwrap().message.starts_with("purged mei-0 "));
+        assert_eq!(names(&bin).len(), 251);
+        assert_eq!(bin.usage_of_group("mei").unwrap().entries, 250);
+    }
+
+    #[tokio::test]
+    async fn moved_disk_is_restored_from_its_new_storage() {
+        let (_dir, files, bin) = open_bin();
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().display().to_string();
+        let storage = files
+            .storages()
+            .add(api::AddStorage { path, name: None })
+            .await
+            .unwrap();
+        let id = delete(&files, &bin, "payroll", 0);
+        let storage_of_disk = || bin.get(id).unwrap().spec.disks[0].storage.clone();
+        let mut proceed = |_| std::ops::ControlFlow::Continue(());
+
+        let mut interrupt = |_| {
+            assert!(bin.lease(id).is_err(), "a restore must wait for the move");
+            std::ops::ControlFlow::Break(())
+        };
+        assert!(bin.move_disk(id, 0, Some(&storage), &mut interrupt).is_err());
+        assert_eq!((storage_of_disk(), bin.occupied_on_pools(id).len()), (None, 0));
+
+        bin.move_disk(id, 0, Some(&storage), &mut proceed).unwrap();
+        assert_eq!(storage_of_disk(), Some(storage));
+        assert!(!bin.entry_dir(id).join("disk.raw").exists());
+
+        bin.move_disk(id, 0, None, &mut proceed).unwrap();
+        assert_eq!((storage_of_disk(), bin.occupied_on_pools(id).len()), (None, 0));
+
+        bin.restore(id).unwrap();
+        let disk = std::fs::read(files.state_dir(id).join("disk.raw")).unwrap();
+        assert_eq!(disk[..3], [7, 7, 7]);
     }
 
     #[test]

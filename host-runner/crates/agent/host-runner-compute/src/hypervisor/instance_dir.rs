@@ -38,6 +38,8 @@ pub const REPLICAS_DIR: &str = "copies";
 pub const SIDECAR_PREFIX: &str = "beside-";
 /// File name of the console password in the instance directory.
 pub const CONSOLE_PASSWORD_FILE: &str = "console-password";
+/// The name of [`InstanceFiles::restore_socket_dir`].
+pub const RESTORE_SOCKET_DIR: &str = "restore-socket";
 /// Maps each storage pool to the name of the instance's directory on that pool.
 const POOL_DIRS_FILE: &str = "elsewhere.json";
 /// File in the instance directory that the hypervisor process keeps locked.
@@ -270,6 +272,11 @@ impl InstanceFiles {
         self.state.join(id.to_string())
     }
 
+    /// Returns the directory of the socket at which the agent serves the instance's disks during their restore.
+    pub fn restore_socket_dir(&self, id: Uuid) -> PathBuf {
+        self.state_dir(id).join(RESTORE_SOCKET_DIR)
+    }
+
     /// Returns the parent of all replica directories.
     pub fn replicas_dir(&self) -> PathBuf {
         self.state.with_file_name(REPLICAS_DIR)
@@ -410,7 +417,7 @@ impl InstanceFiles {
 
     /// Returns the directory on `storage` that holds the disks of the instance directory `dir`, or `dir`
     /// itself for `None`.
-    fn resolve_disk_dir(&self, dir: &Path, storage: Option<&str>) -> Result<PathBuf, FileError> {
+    pub(crate) fn resolve_disk_dir(&self, dir: &Path, storage: Option<&str>) -> Result<PathBuf, FileError> {
         let Some(storage) = storage else {
             return Ok(dir.to_owned());
         };
@@ -446,18 +453,17 @@ impl InstanceFiles {
         Ok(disk_dir)
     }
 
-    /// Removes the instance's directory on a storage pool that holds none of its disks. Files on a pool that has
-    /// been removed from the host are left in place.
-    pub(crate) fn remove_disk_dir(&self, id: Uuid, storage: &str) -> Result<(), FileError> {
-        let dir = self.state_dir(id);
-        let mut names = read_pool_dir_names(&dir)?;
+    /// Removes what the instance directory `dir` has on a storage pool that holds none of its disks. Files on a pool
+    /// that has been removed from the host are left in place.
+    pub(crate) fn remove_disk_dir(&self, dir: &Path, storage: &str) -> Result<(), FileError> {
+        let mut names = read_pool_dir_names(dir)?;
         let Some(name) = names.remove(storage) else {
             return Ok(());
         };
         if self.storages.contains(storage) {
             remove_dir_if_exists(&instance_disk_dir(&self.storages.data_dir(storage)?, &name))?;
         }
-        pool_dirs_file(&dir).save(&names)
+        pool_dirs_file(dir).save(&names)
     }
 
     /// For a disk on a storage pool, returns the pool's id and the name and path of the instance's directory

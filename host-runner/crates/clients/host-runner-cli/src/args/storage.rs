@@ -61,7 +61,7 @@ pub enum StorageCommand {
     /// it, unless it is the default.
     ///
     /// Drags in the console, plans and the recovery report follow this rule, and name the storage. Restore
-    /// tests and file restores unpack by it. So do images and uploads, but they never go to a file server. A
+    /// tests unpack by it. So do images and uploads, but they never go to a file server. A
     /// replica keeps a storage that you chose until you enable replication with --any-storage.
     SetDefault(StorageNameArgs),
     /// Move all instance disks and replicas off a storage, and off any other on the same physical disk
@@ -69,8 +69,8 @@ pub enum StorageCommand {
     /// Shows the plan first. The storage takes no new data until `storage reopen`.
     ///
     /// One instance after another moves its disks to the host's other storages, or migrates if those are
-    /// full. Replicas are sent again, and images move last. Instances in the recycle bin are not moved, and
-    /// the plan names them. Cancelling the task reopens the storage too.
+    /// full. Replicas are sent again. Instances in the recycle bin move next, and images last. The task fails
+    /// if anything is left. Cancelling the task reopens the storage too.
     Evacuate {
         #[command(flatten)]
         storage: StorageNameArgs,

@@ -23,7 +23,7 @@ pub(super) async fn run(
     }
     if !plan.deleted.is_empty() {
         print(&format!(
-            "in the recycle bin, not moved and lost with the disk: {}; restore first what you need",
+            "in the recycle bin, and cannot be moved: {}; restore or purge them first",
             plan.deleted.join(", ")
         ))?;
     }
@@ -66,6 +66,9 @@ fn format_plan(agent: &AgentClient, plan: &EvacuationPlan) -> String {
             EvacuationAction::Migrate { host } => format!("migrate to {}", agent.name_of(*host)),
             EvacuationAction::MoveReplica { storages } => {
                 format!("move its replica to {}", storage_names::list(storages))
+            }
+            EvacuationAction::MoveDeleted { storages } => {
+                format!("move to {}, in the recycle bin", storage_names::list(storages))
             }
             EvacuationAction::Stranded { reason } => format!("stays: {reason}"),
             EvacuationAction::Unknown => "unknown".to_owned(),

@@ -261,11 +261,11 @@ pub struct ReplaceMirrorDisk {
 pub struct EvacuationPlan {
     /// The storage pools.
     pub storages: Vec<String>,
-    /// One entry for each instance and each replica that has a disk on them.
+    /// One entry for each instance and each replica that has a disk on them, and for each deleted instance that can move.
     pub steps: Vec<EvacuationStep>,
     /// The data of the host's images on them, which moves last.
     pub images_mib: Mib,
-    /// The names of the instances in the recycle bin that have a disk on them. They are not moved.
+    /// The names of the instances in the recycle bin that have a disk on them, and for which no other storage pool has room.
     pub deleted: Vec<String>,
 }
 
@@ -307,6 +307,11 @@ pub enum EvacuationAction {
     },
     /// The owner sends the replica again, to other storage pools of this host.
     MoveReplica {
+        /// The target of each disk that moves, in order.
+        storages: Vec<String>,
+    },
+    /// It is in the recycle bin, and its disks move to other storage pools of the host.
+    MoveDeleted {
         /// The target of each disk that moves, in order.
         storages: Vec<String>,
     },

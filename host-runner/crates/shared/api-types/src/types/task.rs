@@ -71,8 +71,6 @@ pub enum TaskKind {
     ImageCopy,
     /// Move all data off a storage pool.
     StorageEvacuation,
-    /// Keep a deleted instance in the recycle bin. It is listed only if the host has purged the instance early.
-    Retention,
     /// Shut an instance down, change its spec, and start it again.
     InstanceEdit,
     /// Carry out a batch of changes.

@@ -7,6 +7,7 @@ mod plan;
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem::{Discriminant, discriminant};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::cluster::view::PoolView;
+use crate::compute::error::InstanceError;
 use crate::replication::ReplicationManager;
 use crate::state::db::InstanceRecord;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
@@ -140,8 +142,6 @@ impl StorageEvacuator {
         let host =
             host.ok_or_else(|| ApiError::new(ErrorCode::Internal, "cannot measure this host's storages"))?;
 
-        let steps = plan::plan(host, &replicas, &storages, &snapshots);
-
         let images = Arc::clone(&self.replication.instances().admission.images);
         let names = storages.clone();
         let images_mib = spawn_blocking_thread(move || images.usage_on(&names))
@@ -153,11 +153,10 @@ impl StorageEvacuator {
         let mut deleted = listed
             .map_err(|error| internal(&error))?
             .map_err(|error| error.to_api())?;
-        deleted.retain(|entry| {
-            storages
-                .iter()
-                .any(|name| entry.spec.disk_mib_on(Some(name)) > api::Mib::ZERO)
-        });
+        deleted.retain(|entry| !plan::disks_on(&entry.spec, &storages).is_empty());
+
+        let steps = plan::plan(host, &replicas, &deleted, &storages, &snapshots);
+        deleted.retain(|entry| steps.iter().all(|step| step.instance != entry.id));
 
         Ok(EvacuationPlan {
             storages,
@@ -305,7 +304,7 @@ impl StorageEvacuator {
                     return Ok(());
                 };
 
-                for ((disk, _), target) in plan::disks_on(&instance, storages).into_iter().zip(targets) {
+                for ((disk, _), target) in plan::disks_on(&instance.spec, storages).into_iter().zip(targets) {
                     self.move_disk(id, disk, target).await?;
                 }
                 Ok(())
@@ -326,6 +325,10 @@ impl StorageEvacuator {
                 problem.map_or(Ok(()), |problem| Err(problem.message))
             }
             EvacuationAction::MoveReplica { .. } => self.wait_for_replica(id, storages).await,
+            EvacuationAction::MoveDeleted { storages: targets } => {
+                let moved = self.move_deleted(id, storages.to_vec(), targets.clone()).await;
+                moved.map_err(|error| error.to_api().message)
+            }
             EvacuationAction::Stranded { reason } => Err(reason.clone()),
             EvacuationAction::Unknown => Ok(()),
         }
@@ -344,6 +347,35 @@ impl StorageEvacuator {
         let task = (self.replication.instances().task_log).latest(&TaskKey::for_id(TaskKind::DiskMove, id));
         task.and_then(|task| task.error)
             .map_or(Ok(()), |error| Err(error.message))
+    }
+
+    async fn move_deleted(
+        &self,
+        id: Uuid,
+        storages: Vec<String>,
+        targets: Vec<String>,
+    ) -> Result<(), InstanceError> {
+        let recycle_bin = Arc::clone(&self.replication.instances().recycle_bin);
+
+        // Cancelling the task drops this future, and the copy must not keep the entry from being restored.
+        let cancel = CancellationToken::new();
+        let _guard = cancel.clone().drop_guard();
+
+        let copy = move || -> Result<(), InstanceError> {
+            let entry = recycle_bin.get(id).ok_or(InstanceError::NotInRecycleBin { id })?;
+            let mut on_progress = |_| {
+                if cancel.is_cancelled() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            };
+            for ((disk, _), target) in plan::disks_on(&entry.spec, &storages).into_iter().zip(&targets) {
+                recycle_bin.move_disk(id, disk as usize, parse_name(target), &mut on_progress)?;
+            }
+            Ok(())
+        };
+        spawn_blocking_thread(copy).await?
     }
 
     /// Returns the instance once `is_busy` no longer holds, or `None` once it has left this host.
@@ -399,7 +431,7 @@ fn outcome(
     failures: &BTreeMap<Uuid, String>,
     images: Option<ApiError>,
 ) -> TaskOutcome {
-    if left.steps.is_empty() && images.is_none() {
+    if left.steps.is_empty() && left.deleted.is_empty() && images.is_none() {
         return TaskOutcome::Succeeded;
     }
 
@@ -409,10 +441,16 @@ fn outcome(
             .map_or("its move was cancelled", String::as_str);
         format!("{}: {reason}", step.name)
     };
+    let describe_deleted = |name: &String| {
+        format!(
+            "{name}: it is in the recycle bin, and no other storage of this host has room; add one, or restore or purge the instance"
+        )
+    };
     let causes: Vec<_> = left
         .steps
         .iter()
         .map(describe)
+        .chain(left.deleted.iter().map(describe_deleted))
         .chain(images.map(|error| format!("Images: {}", error.message)))
         .collect();
     let message = format!(

@@ -1,7 +1,10 @@
-//! Plans how instances and replicas leave some of a host's storages. Pure.
+//! Plans how instances, replicas and deleted instances leave some of a host's storages. Pure.
 
 use api::storage_choice::{StorageChooser, StorageWish, display_name};
-use api::{EvacuationAction, EvacuationStep, HostSnapshot, Instance, Mib, StoredReplica};
+use api::{
+    DeletedInstance, EvacuationAction, EvacuationStep, HostSnapshot, Instance, InstanceSpec, Mib,
+    StoredReplica,
+};
 use planner::inventory::Mobility;
 use pool_ops::inventory::{host_ids, instance_entry};
 use uuid::Uuid;
@@ -9,17 +12,19 @@ use uuid::Uuid;
 use crate::cluster::view::Placer;
 
 /// Returns the indexes and sizes of an instance's disks on these storages.
-pub fn disks_on(instance: &Instance, storages: &[String]) -> Vec<(u32, Mib)> {
-    let disks = (0..).zip(&instance.spec.disks);
+pub fn disks_on(spec: &InstanceSpec, storages: &[String]) -> Vec<(u32, Mib)> {
+    let disks = (0..).zip(&spec.disks);
     let affected =
         disks.filter(|(_, disk)| disk.storage.as_ref().is_some_and(|name| storages.contains(name)));
     affected.map(|(index, disk)| (index, disk.size_mib)).collect()
 }
 
-/// Plans the evacuation of `storages` on `host`, which is among the pool's `snapshots`.
+/// Plans the evacuation of `storages` on `host`, which is among the pool's `snapshots`. A `deleted` instance that fits
+/// nowhere gets no step.
 pub fn plan(
     host: &HostSnapshot,
     replicas: &[StoredReplica],
+    deleted: &[DeletedInstance],
     storages: &[String],
     snapshots: &[HostSnapshot],
 ) -> Vec<EvacuationStep> {
@@ -43,13 +48,13 @@ pub fn plan(
     let mut instances: Vec<_> = host
         .instances
         .iter()
-        .filter(|instance| !disks_on(instance, storages).is_empty())
+        .filter(|instance| !disks_on(&instance.spec, storages).is_empty())
         .collect();
     instances.sort_by_key(|instance| instance.copy.is_some());
 
     let mut steps = Vec::new();
     for instance in instances {
-        let sizes: Vec<_> = disks_on(instance, storages)
+        let sizes: Vec<_> = disks_on(&instance.spec, storages)
             .into_iter()
             .map(|(_, size)| size)
             .collect();
@@ -89,6 +94,16 @@ pub fn plan(
             )
         };
         steps.push(step(replica.id, &replica.spec.name, &sizes, action));
+    }
+
+    // They come last, so that they take neither room nor a failing disk's remaining time from what is in use.
+    for entry in deleted {
+        let disks = disks_on(&entry.spec, storages).into_iter();
+        let sizes: Vec<_> = disks.map(|(_, size)| size).collect();
+        if let Some(storages) = take_room(&mut chooser, &sizes) {
+            let action = EvacuationAction::MoveDeleted { storages };
+            steps.push(step(entry.id, &entry.spec.name, &sizes, action));
+        }
     }
     steps
 }

@@ -191,7 +191,9 @@ impl DiskCopies {
 
         match storage {
             _ if self.is_ceph(storage) => self.volume_on(storage)?.remove(&BTreeSet::new()),
-            Some(name) if others.is_empty() => self.files.remove_disk_dir(self.id, name),
+            Some(name) if others.is_empty() => {
+                self.files.remove_disk_dir(&self.files.state_dir(self.id), name)
+            }
             _ => {
                 let volume = self.volume_on(storage)?;
                 let others: Vec<Disk> = others
