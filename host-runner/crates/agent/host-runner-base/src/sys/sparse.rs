@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::FileExt as _;
 
@@ -94,8 +95,6 @@ pub fn read_data<E: From<SparseCopyError>>(
 /// Writes the non-zero blocks of `bytes` to a region of `to` that is still a hole. Returns the number of
 /// bytes written.
 pub fn write_data(to: &File, bytes: &[u8], offset: u64) -> io::Result<u64> {
-    const ZEROES: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
-    let is_zero = |block: &[u8]| ZEROES.get(..block.len()) == Some(block);
     let mut written = 0;
     // `begin..end` is the pending run of non-zero data.
     let (mut begin, mut end) = (0, 0);
@@ -119,6 +118,25 @@ pub fn write_data(to: &File, bytes: &[u8], offset: u64) -> io::Result<u64> {
         flush(begin, end)?;
     }
     Ok(written)
+}
+
+/// Returns about how many of `bytes` [`write_data`] would write.
+pub fn data_length(bytes: &[u8]) -> u64 {
+    let blocks = bytes.chunks(BLOCK_BYTES).filter(|block| !is_zero(block));
+    blocks.map(|block| block.len() as u64).sum()
+}
+
+fn is_zero(block: &[u8]) -> bool {
+    const ZEROES: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+    ZEROES.get(..block.len()) == Some(block)
+}
+
+/// Starts writing back the `length` bytes at `offset` that were just written. The disk then works during a transfer,
+/// instead of in the flush after it. The data stays cached, because the kernel drops only pages that are clean.
+pub fn start_writeback(file: &File, offset: u64, length: usize) {
+    if let Some(length) = NonZeroU64::new(length as u64) {
+        let _advisory = rustix::fs::fadvise(file, offset, Some(length), rustix::fs::Advice::DontNeed);
+    }
 }
 
 /// Returns the start and end of the next data region, or `None` if only a hole remains. On a file system that

@@ -37,6 +37,7 @@ use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{self, PIN_DIR_PREFIX};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir};
+use crate::sys::sparse;
 use crate::sys::state_file::{BackupClass, OnCorruption, StateFile};
 
 /// Holds a replica's [`ReplicaMetadata`].
@@ -193,14 +194,15 @@ impl ReplicaStore {
         replicas
     }
 
-    /// Registers the unpacked `backup` as a replica. With `new_name`, it becomes the replica of a new instance.
+    /// Registers the unpacked `backup` as a replica. With `new_name`, it becomes the replica of a new instance. `restore`
+    /// is the ID of the restore that has yet to fill its layers, if any.
     ///
     /// # Errors
     /// Fails if an offered file is missing from the replica's directory.
     pub fn import_backup(
         &self,
         id: Uuid,
-        backup: &str,
+        (backup, restore): (&str, Option<Uuid>),
         mut offer: ReplicaOffer,
         storages: Vec<Option<String>>,
         new_name: Option<&str>,
@@ -226,6 +228,7 @@ impl ReplicaStore {
                 data_at: offer.taken_at,
             };
             intent.insert("restored".to_owned(), serde_json::json!(restoration));
+            intent.insert("restore".to_owned(), serde_json::json!(restore));
         }
 
         // Ignore the former host's disks on shared storage: they are newer than the requested backup.
@@ -575,9 +578,7 @@ fn write_chunk_blocking(
     let is_complete = bytes.is_empty() && chunk.at == chunk.total;
     let write_data = || -> io::Result<()> {
         file.write_all_at(bytes, chunk.at)?;
-        // Starts the writeback, which then overlaps the transfer instead of following it.
-        let length = std::num::NonZeroU64::new(bytes.len() as u64);
-        let _advisory = rustix::fs::fadvise(&file, chunk.at, length, rustix::fs::Advice::DontNeed);
+        sparse::start_writeback(&file, chunk.at, bytes.len());
         if is_complete {
             file.set_len(chunk.total)?;
             file.sync_all()?;

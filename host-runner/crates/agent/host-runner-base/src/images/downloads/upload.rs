@@ -181,6 +181,7 @@ pub(super) fn write_chunk(
     }
 
     sparse::write_data(&file, fresh, received).map_err(io_error)?;
+    sparse::start_writeback(&file, received, fresh.len());
     file.set_len(end.max(received)).map_err(io_error)?;
     Ok(if end == chunk.total {
         UploadState::Complete
