@@ -167,9 +167,15 @@ fn scenario_report_has_tables_and_charts() {
 #[test]
 fn scenario_report_is_determined_by_the_seed() {
     let dir = tempfile::tempdir().unwrap();
+
+    // Two hours of the example have enough chance in them.
+    let mut scenario: Value = serde_json::from_slice(&std::fs::read(example_scenario()).unwrap()).unwrap();
+    scenario["duration_s"] = 7200.into();
+    let example = dir.path().join("morning.json");
+    std::fs::write(&example, scenario.to_string()).unwrap();
+
     let files = |report_dir: &str, seed: &str| {
         let report_dir = dir.path().join(report_dir);
-        let example = example_scenario();
         let output = simulate(&[
             example.to_str().unwrap(),
             "--seed",
@@ -181,8 +187,9 @@ fn scenario_report_is_determined_by_the_seed() {
         ["report.txt", "report.json", "power.svg", "power.png"]
             .map(|file| std::fs::read(report_dir.join(file)).unwrap())
     };
-    assert_eq!(files("a", "1"), files("b", "1"));
-    assert_ne!(files("a", "1")[1], files("c", "2")[1]);
+    let first = files("a", "1");
+    assert_eq!(first, files("b", "1"));
+    assert_ne!(first[1], files("c", "2")[1]);
 }
 
 #[test]
