@@ -355,12 +355,12 @@ lab: ## Run a command on the lab host, which emulates hardware virtualization: m
 	$(BUILD_APP)
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|restore|scale|services]
 	host-runner/tools/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app backup containers density everyday ha images import moves net pool practice machines microvm qemu scale services) ;;
-		app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|scale|services) suites=('$(SUITE)') ;;
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, everyday, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, scale, services, all' >&2; exit 2 ;;
+		all) suites=(app backup containers density everyday ha images import moves net pool practice machines microvm qemu restore scale services) ;;
+		app|backup|containers|density|everyday|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|restore|scale|services) suites=('$(SUITE)') ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, backup, containers, density, everyday, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, restore, scale, services, all' >&2; exit 2 ;;
 	esac
 	[[ '$(SUITE)' == @(density|practice) ]] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond-init -p millpond -p tests --features tests/bench --bins --examples
 	for suite in "$${suites[@]}"; do

@@ -3,6 +3,7 @@
 
 mod files;
 mod host_job;
+mod instant_restore;
 mod jobs;
 mod recovery_key;
 mod remote_targets;
@@ -322,10 +323,7 @@ mod long {
         corrupt(&host.largest_pack());
 
         let error = host.restore("restored", None).await.unwrap_err();
-        assert!(
-            error.message.contains("ciphertext verification failed"),
-            "{error:?}"
-        );
+        assert!(error.message.contains("repository is damaged"), "{error:?}");
         // The failed restore starts a check.
         assert_eq!(host.wait_for_check(None).await.unwrap().damaged_backups, damaged);
         assert_eq!(host.run_check().await.unwrap().damaged_backups, damaged);

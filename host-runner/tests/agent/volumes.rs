@@ -27,6 +27,7 @@ fn write(volume: &dyn Volume, mib: usize, value: u8) {
     command.args(["-c", &format!("write -P {value} {mib}M 1M")]);
     match volume.backend().unwrap() {
         DiskBackend::Files(chain) => command.args(["-f", chain[0].format.as_str()]).arg(&chain[0].path),
+        DiskBackend::Restoring(_) => panic!("no restore is under way"),
         DiskBackend::Rbd(image) => {
             let (pool, (host, port)) = (&image.pool, image.pool.qemu_servers().remove(0));
             let secret = format!("secret,id=key,format=base64,file={}", pool.key_file.display());

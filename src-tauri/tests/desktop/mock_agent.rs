@@ -806,6 +806,7 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         cpu_features: Vec::new(),
         has_outdated_cpu: false,
         restored: None,
+        restoring: None,
         lan_address: None,
         usage: None,
         copied_percent: None,

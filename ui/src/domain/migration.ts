@@ -10,6 +10,7 @@ import { describeMissingClusterNetwork } from './clusterNetwork';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
 import { completeReplica } from './replicas';
+import { disksReservedReason } from './restoring';
 import { listStorageRooms } from './storageChoice';
 import { SYNCHRONOUS_INTERVAL, synchronousDisabledReason } from './synchronousReplication';
 
@@ -152,14 +153,12 @@ export function isAtOrBoundFor(pool: Pool, instanceId: string, hostId: string): 
 }
 
 /** Returns why an instance cannot migrate to any host, or undefined if it can. */
-export function migrationDisabledReason(
-  pool: Pick<Pool, 'hosts'>,
-  host: PoolHost,
-  { spec, state, moving: migration, disk_move: diskMove }: Instance,
-): Message | undefined {
+export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, instance: Instance): Message | undefined {
+  const { spec, state, moving: migration } = instance;
   if (host.link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
-  if (diskMove) return { key: 'disk_move.in_progress' };
+  const reserved = disksReservedReason(instance);
+  if (reserved) return reserved;
   if (state === 'creating' || state === 'deleting') return { key: `blocked.${state}` };
   if (spec.hardware?.devices?.some(({ address }) => address !== undefined)) return { key: 'migration.blocked.device' };
   const [peer] = listDestinations(pool, host);

@@ -44,6 +44,7 @@ export function templateForOtherPool({ name_prefix, spec }: InstanceRequest): Te
 export function poolMoveDisabledReason(instance: Instance, link: PoolHost['link']): Message | undefined {
   if (link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(instance.moving)) return { key: 'migration.blocked.migrating' };
+  if (instance.restoring) return { key: 'error.restore_incomplete' };
   if (instance.spec.placement?.service !== undefined) return { key: 'pools.move.blocked.service' };
   if (instance.copy) return { key: 'pools.move.blocked.replication' };
   return hasPassthrough(instance.spec) ? { key: 'pools.move.blocked.passthrough' } : undefined;

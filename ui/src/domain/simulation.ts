@@ -89,6 +89,7 @@ function findObstacle(
   if (!destination) return 'simulation.left.machine_gone';
   if (source.id === destinationId) return 'simulation.left.there';
   if (isMigrating(instance.moving)) return 'migration.blocked.migrating';
+  if (instance.restoring) return 'error.restore_incomplete';
   if (instance.state === 'creating' || instance.state === 'deleting') return `blocked.${instance.state}`;
   if (source.link.state !== 'connected') return 'blocked.link';
   if (destination.link.state !== 'connected') return { reason: destination.asleep ? 'asleep' : 'unreachable' };

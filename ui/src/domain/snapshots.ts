@@ -4,6 +4,7 @@ import type { DiskSnapshot, Instance, ConnectionState } from '../api/generated/c
 import { formatDateTime } from './format';
 import { phaseOf } from './lifecycle';
 import type { Message } from './message';
+import { disksReservedReason } from './restoring';
 
 /** Maximum number of snapshots per instance. */
 export const MAX_SNAPSHOTS = 12;
@@ -21,7 +22,7 @@ export const DEFAULT_SCHEDULED_SNAPSHOTS = 7;
 
 export const MAX_SNAPSHOT_NAME_LENGTH = 100;
 
-type SnapshotSource = Pick<Instance, 'state' | 'progress' | 'wanted_running' | 'snapshots' | 'disk_move'>;
+type SnapshotSource = Pick<Instance, 'state' | 'progress' | 'wanted_running' | 'snapshots' | 'disk_move' | 'restoring'>;
 
 /** A snapshot's name: the input reduced to one line. If that is blank, the date and time, numbered if they are taken. */
 export function snapshotName(input: string, instance: Pick<SnapshotSource, 'snapshots'>, takenAt: Date, locale: string): string {
@@ -61,7 +62,8 @@ export function isSnapshotPending({ consistency, failure }: DiskSnapshot): boole
 /** Returns why all snapshot actions are disabled, or undefined if they are available. */
 export function snapshotActionsDisabledReason(instance: SnapshotSource, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
-  if (instance.disk_move) return { key: 'disk_move.in_progress' };
+  const reserved = disksReservedReason(instance);
+  if (reserved) return reserved;
   const phase = phaseOf(instance);
   return phase === 'creating' || phase === 'deleting' ? { key: `blocked.${phase}` } : undefined;
 }

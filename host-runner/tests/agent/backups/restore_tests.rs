@@ -346,16 +346,13 @@ mod long {
 }
 
 #[tokio::test]
-async fn backup_that_is_replaced_or_repacked_during_its_test_does_not_fail_it() {
-    // Changing a snapshot's tags replaces it with one of another ID. The first read of each file then ends as it does
-    // if another host prunes.
+async fn backup_that_is_replaced_during_its_test_does_not_fail_it() {
+    // Changing a snapshot's tags replaces it with one of another ID, here just after it has been listed.
     const RESTIC: &str = r#"#!/bin/sh
 PATH=${PATH#*:}
-if [ "$1" = ls ] && rm "$0.replace" 2>/dev/null; then restic tag --add replaced >&2; fi
-if [ "$1" = dump ] && mkdir "$0.read.${5##*/}" 2>/dev/null; then
-    echo partial
-    echo 'Fatal: cannot dump file: ReadFull(<data/6847fa34f4>): open data/68/6847fa34: no such file or directory' >&2
-    exit 1
+if [ "$1" = snapshots ] && rm "$0.replace" 2>/dev/null; then
+    restic "$@"
+    exec restic tag --add replaced >&2
 fi
 exec restic "$@"
 "#;

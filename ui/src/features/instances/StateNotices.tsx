@@ -10,9 +10,10 @@ import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
 import { Actions, Disclosure, Log, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { RestoreCard } from './RestoreCard';
 import type { InstanceProps } from './useInstance';
 
-/** Explains an unusual state: an orphaned instance, a failure, missing storage or a slow shutdown. */
+/** Explains an unusual state: an orphaned instance, a restore, a failure, missing storage or a slow shutdown. */
 export function StateNotices({ host, instance }: InstanceProps) {
   const i18n = useI18n();
   const isOverdue = instance.failure?.code === 'shutdown_timed_out';
@@ -20,6 +21,7 @@ export function StateNotices({ host, instance }: InstanceProps) {
   return (
     <>
       <OrphanCard host={host} instance={instance} />
+      <RestoreCard instance={instance} />
       {isOverdue ? <OverdueShutdownCard host={host} instance={instance} /> : <FailureNotice instance={instance} />}
       {host.link.state === 'connected' && <AppFaultNotice instance={instance} />}
       {lostStorage.length > 0 && (
@@ -112,6 +114,8 @@ function FailureNotice({ instance }: { instance: Instance }) {
   const { failure } = instance;
   // An orphaned instance is stopped on purpose, which `OrphanCard` already explains in the user's language.
   if (!failure || (instance.left_of !== undefined && failure.code === 'may_run_elsewhere')) return null;
+  // `RestoreCard` says what the guest is waiting for.
+  if (failure.code === 'restore_incomplete' && instance.restoring) return null;
   if (phaseOf(instance) === 'crashed') {
     return (
       <Notice tone="no">

@@ -15,6 +15,7 @@ import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { findInstance, largestInstanceCount, listDuplicateNotes } from '../../domain/pool';
 import { layoutGhosts, layoutTank, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
+import { describeRestoreProgress } from '../../domain/restoring';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
@@ -218,8 +219,10 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const { name, memory_mib: memory } = instance.spec;
   const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${shownPhase}`), memory, host: hostName });
   const [reserved, used] = [reservedMib(instance), instance.usage?.guest_memory_mib];
+  const restoring = instance.restoring && i18n.format(describeRestoreProgress(instance.restoring, i18n.locale));
   const ariaLabel = [
     load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description,
+    restoring,
     reserved < memory && i18n.t('elastic.guaranteed', { size: reserved }),
     used !== undefined && i18n.t('elastic.used', { size: used }),
   ]
@@ -251,7 +254,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
       data-instance-id={instance.id}
       data-instance-name={name}
       data-phase={shownPhase}
-      data-moving={isTransitional(phase) || isMigrating(instance.moving)}
+      data-moving={isTransitional(phase) || isMigrating(instance.moving) || restoring !== undefined}
       data-load={load}
       data-narrow={fitsLabel && width < PADDING_MIN_WIDTH_PX}
       data-namesake={isNamesake}
@@ -269,13 +272,13 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
           <b>
             <BlockLabelText beginning={beginning} ending={ending} isNamesake={isNamesake} height={height} />
           </b>
-          {fitsSecondLine && <small>{i18n.t(`phase.${shownPhase}`)}</small>}
+          {fitsSecondLine && <small>{restoring ?? i18n.t(`phase.${shownPhase}`)}</small>}
         </span>
       )}
       {used !== undefined && fitsLabel && (
         <i className={styles.used} data-borrowing={used > reserved} style={{ scale: `${String(Math.min(1, used / reserved))} 1` }} />
       )}
-      {(phase === 'failed' || shownPhase !== phase || stranded) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
+      {(phase === 'failed' || shownPhase !== phase || stranded || instance.restoring?.problem) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
       {load && !stranded && fitsLabel && width >= LOAD_INDICATOR_MIN_WIDTH_PX && <LoadIndicator load={load} />}
     </button>
   );

@@ -4,7 +4,7 @@ export const backupFiles = {
   'backup_files.open.failed': 'Cannot open the backup',
   'backup_files.title': 'Files of {{name}}',
   'backup_files.line': 'Backup of {{time}}. The instance is not changed.',
-  'backup_files.opening.wait': 'Preparing to unpack the backup…',
+  'backup_files.opening.wait': 'Opening the backup…',
   'backup_files.opening.copy_disks': 'Unpacking the disks…',
   'backup_files.opening.start_appliance': 'Reading the file systems…',
   'backup_files.opening.line':

@@ -7,7 +7,7 @@ export const backupFiles: InWords<typeof english> = {
   'backup_files.open.failed': '无法打开备份',
   'backup_files.title': '{{name}} 的文件',
   'backup_files.line': '{{time}} 的备份。不会更改实例。',
-  'backup_files.opening.wait': '正在准备解包备份…',
+  'backup_files.opening.wait': '正在打开备份…',
   'backup_files.opening.copy_disks': '正在解包磁盘…',
   'backup_files.opening.start_appliance': '正在读取文件系统…',
   'backup_files.opening.line': '主机在没有网络的临时虚拟机中读取备份。首次使用时还会安装 libguestfs，可能需要几分钟。',

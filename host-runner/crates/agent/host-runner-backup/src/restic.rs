@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::BackupError;
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage};
 use super::proxy::RemoteRepository;
+use super::reading::HOLD_TAG;
 use super::remote::{GatewayMode, LockedFolder, RemoteFolder};
 use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::sequence;
@@ -135,16 +136,6 @@ pub struct DataSubset {
 
 impl DataSubset {
     pub const ALL: Self = Self { number: 1, count: 1 };
-}
-
-/// An entry of a backup, as `restic ls` prints it.
-#[derive(Debug, Deserialize)]
-pub struct BackupFile {
-    pub path: String,
-    #[serde(default)]
-    pub size: u64,
-    #[serde(rename = "type")]
-    node_type: String,
 }
 
 /// What a backup's tags record since restore points are ordered without the clock.
@@ -529,28 +520,15 @@ impl ResticRepository {
             .collect())
     }
 
-    /// Lists the regular files in a backup. Reads take no lock, because the share may be read-only.
-    pub async fn list_files(&self, backup: &str) -> Result<Vec<BackupFile>, BackupError> {
-        let mut files = Vec::new();
-        let on_line = |line: &str| {
-            let entry = serde_json::from_str::<BackupFile>(line).ok();
-            files.extend(entry.filter(|entry| entry.node_type == "file"));
-        };
-        self.run(&["ls", "--json", "--no-lock", check_id(backup)?], on_line)
-            .await?;
-        Ok(files)
-    }
-
-    /// Starts a process that writes one file of a backup to its standard output.
-    pub async fn dump(&self, backup: &str, path: &str) -> Result<ResticProcess, BackupError> {
-        self.spawn(&["dump", "--no-lock", "--", check_id(backup)?, path])
-            .await
-    }
-
-    /// Parses one JSON file of a backup.
-    pub async fn read_json<T: DeserializeOwned>(&self, backup: &str, path: &str) -> Result<T, BackupError> {
-        self.run_json(&["dump", "--no-lock", "--", check_id(backup)?, path])
-            .await
+    /// Lists the IDs and times of the [holds](crate::reading::BlobReader::hold).
+    pub async fn holds(&self) -> Result<Vec<(String, Timestamp)>, BackupError> {
+        let arguments = ["snapshots", "--json", "--no-lock", "--tag", HOLD_TAG];
+        let holds: Option<Vec<ResticSnapshot>> = self.run_json(&arguments).await?;
+        Ok(holds
+            .into_iter()
+            .flatten()
+            .map(|hold| (hold.id, hold.time))
+            .collect())
     }
 
     /// Checks all metadata, and reads `data` if given. Returns the findings if there are errors.

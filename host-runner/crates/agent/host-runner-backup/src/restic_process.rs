@@ -1,7 +1,6 @@
 //! A running restic process, with a watchdog for repositories that stop responding.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -93,15 +92,9 @@ impl ResticProcess {
         Ok(())
     }
 
-    /// Takes standard output, for blocking reads.
-    pub fn take_stdout(&mut self) -> Result<File, BackupError> {
-        let stdout = self.child.stdout.take().ok_or_else(missing_pipe)?;
-        Ok(stdout.into_owned_fd().map_err(|error| io_failure(&error))?.into())
-    }
-
     /// Waits for `work` as long as restic makes progress. Many restic commands print nothing for hours, so
     /// progress is measured by the I/O counters of the process.
-    pub async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Result<T, BackupError> {
+    async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Result<T, BackupError> {
         let (mut work, mut previous) = (pin!(work), None);
         loop {
             if let Ok(result) = tokio::time::timeout(STALL_TIMEOUT, &mut work).await {

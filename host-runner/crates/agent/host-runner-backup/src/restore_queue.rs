@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ApiError, FailedRestore, TaskKind, Timestamp};
+use api::{ApiError, FailedRestore, TaskKind, TaskState, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -117,6 +117,7 @@ impl BackupManager {
     /// # Errors
     /// Fails if a restore is in progress, or if the queue cannot be persisted.
     pub(super) fn enqueue_restores(&self, restores: Vec<PendingRestore>) -> Result<(), BackupError> {
+        let ids: Vec<Uuid> = restores.iter().map(|restore| restore.id).collect();
         let mut is_busy = false;
         self.update_settings(|settings| {
             is_busy = settings.restore_queue.iter().any(PendingRestore::is_active);
@@ -127,6 +128,18 @@ impl BackupManager {
         if is_busy {
             return Err(BackupError::RestoreInProgress);
         }
+
+        // An instance that is replaced while it is still being restored gets a new task.
+        let log = &self.instances.task_log;
+        for key in ids.into_iter().map(|id| TaskKey::for_id(TaskKind::Restore, id)) {
+            if log
+                .latest(&key)
+                .is_some_and(|task| task.state == TaskState::Running)
+            {
+                log.finish(&key, TaskOutcome::Cancelled);
+            }
+        }
+
         self.report_restore_queue();
         self.wake_restores.notify_one();
         Ok(())
@@ -187,12 +200,9 @@ impl BackupManager {
             if let Err(error) = &result {
                 tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "restore failed");
             }
+            let has_succeeded = result.is_ok();
             self.update_settings_or_log(|settings| match result {
-                Ok(()) => {
-                    settings.restore_queue.retain(|restore| restore.id != id);
-                    let task = TaskKey::for_id(TaskKind::Restore, id);
-                    self.instances.task_log.finish(&task, TaskOutcome::Succeeded);
-                }
+                Ok(()) => settings.restore_queue.retain(|restore| restore.id != id),
                 Err(error) => {
                     for restore in settings
                         .restore_queue
@@ -204,6 +214,15 @@ impl BackupManager {
                     }
                 }
             });
+
+            // A stream takes over the task. It looks at the queue after it has changed the record, so one of the two
+            // ends the task.
+            let record = self.instances.registry.get(id).await;
+            if has_succeeded && !record.is_some_and(|record| record.is_restoring()) {
+                let task = TaskKey::for_id(TaskKind::Restore, id);
+                self.instances.task_log.finish(&task, TaskOutcome::Succeeded);
+            }
+
             // The instance may be the first here that a job selects.
             self.wake_backups.notify_one();
         }

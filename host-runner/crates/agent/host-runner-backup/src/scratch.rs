@@ -1,21 +1,19 @@
-//! Unpacks a backup into a temporary directory, to read or test it without restoring it.
+//! Temporary directories, and the unpacking of a backup into one, to test it without restoring it.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use api::storage_choice::StorageWish;
 use api::{Mib, ReplicaOffer};
 use uuid::Uuid;
 
 use super::placement::usable_space;
+use super::reading::BackupContents;
 use super::restore::parse_manifest;
-use super::unpack::{BackupContents, RestoreProgress};
+use super::unpack::{Destination, RestoreProgress, Unpacking};
 use super::{BackupError, BackupManager};
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
-use crate::storage::disks::{Disk, DiskFile};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, create_private_dir, remove_dir_if_exists};
 
@@ -31,8 +29,6 @@ pub struct UnpackedBackup {
     /// The storage that has the directory.
     storage: Option<String>,
     pub offer: ReplicaOffer,
-    /// The backing chain of each disk, top layer first. All layers are in the directory.
-    pub disks: Vec<Vec<DiskFile>>,
 }
 
 impl UnpackedBackup {
@@ -42,8 +38,15 @@ impl UnpackedBackup {
     }
 }
 
+/// Removed on drop.
 #[derive(Debug)]
-struct ScratchDir(PathBuf);
+pub struct ScratchDir(PathBuf);
+
+impl ScratchDir {
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
@@ -106,7 +109,7 @@ impl ScratchSpace {
     }
 
     /// Blocks.
-    fn create_dir(&self, storage: Option<&str>) -> Result<ScratchDir, FileError> {
+    pub fn create_dir(&self, storage: Option<&str>) -> Result<ScratchDir, FileError> {
         // The storage may have been unavailable at startup.
         self.remove_leftovers(storage);
 
@@ -167,67 +170,34 @@ impl BackupManager {
     /// Waits for a running restore or unpacking, so that each finds the space that it has checked for.
     ///
     /// # Errors
-    /// Fails before writing if the data does not fit, and afterwards if a disk refers to a file outside the backup.
+    /// Fails before writing if the data does not fit.
     pub(super) async fn unpack_to_scratch(
         &self,
-        contents: BackupContents<'_>,
-        progress: &Arc<RestoreProgress>,
+        contents: BackupContents,
+        progress: &RestoreProgress,
     ) -> Result<UnpackedBackup, BackupError> {
         let _restore_guard = self.restore_lock.lock().await;
         let storage = self.choose_scratch_storage(&contents.offer).await?;
 
         let (scratch, chosen) = (self.scratch.clone(), storage.clone());
-        let dir = spawn_blocking_thread(move || scratch.create_dir(chosen.as_deref())).await??;
-        contents
-            .unpack(|_| BTreeSet::from([dir.0.clone()]), progress)
+        let sources = contents.files;
+        let prepare = move || {
+            let dir = scratch.create_dir(chosen.as_deref())?;
+            let files = sources
+                .into_iter()
+                .map(|(name, source)| Ok((Destination::new(&dir.0, &name)?, source)));
+            files.collect::<Result<_, FileError>>().map(|files| (dir, files))
+        };
+        let (dir, files) = spawn_blocking_thread(prepare).await??;
+        Unpacking::create(files, &self.streams.demand)
+            .await?
+            .complete(progress)
             .await?;
 
-        let offer = contents.offer;
-        let unpacked = spawn_blocking_thread(move || {
-            read_chains(&dir.0, &offer.sealed).map(|disks| UnpackedBackup {
-                dir,
-                storage,
-                offer,
-                disks,
-            })
-        });
-        Ok(unpacked.await??)
-    }
-}
-
-fn read_chains(dir: &Path, top_layers: &[String]) -> Result<Vec<Vec<DiskFile>>, FileError> {
-    let disks = top_layers.iter().enumerate();
-    disks
-        .map(|(index, layer)| Disk::in_dir(dir, index).chain_of_layer(layer))
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::process::Command;
-
-    use super::*;
-
-    #[test]
-    fn chain_must_stay_within_the_directory() {
-        let root = tempfile::tempdir().unwrap();
-        let dir = root.path().join("unpacked");
-        fs::create_dir(&dir).unwrap();
-        for parent in [root.path(), dir.as_path()] {
-            fs::write(parent.join("layer-a.raw"), [0; 512]).unwrap();
-        }
-        let chains_over = |backing: &str| {
-            let created = Command::new("qemu-img")
-                .args(["create", "-q", "-f", "qcow2", "-F", "raw", "-b", backing])
-                .arg(dir.join("layer-b.qcow2"))
-                .status();
-            assert!(created.unwrap().success());
-            read_chains(&dir, &["layer-b.qcow2".to_owned()])
-        };
-        assert_eq!(chains_over("layer-a.raw").unwrap()[0].len(), 2);
-        assert!(chains_over("../layer-a.raw").is_err());
-        assert!(chains_over(root.path().join("layer-a.raw").to_str().unwrap()).is_err());
-        assert!(read_chains(&dir, &["../layer-a.raw".to_owned()]).is_err());
+        Ok(UnpackedBackup {
+            dir,
+            storage,
+            offer: contents.offer,
+        })
     }
 }

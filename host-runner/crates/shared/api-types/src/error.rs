@@ -111,6 +111,8 @@ pub enum ErrorCode {
     /// A storage pool that holds the instance's disks is unresponsive or no longer at its path. Details:
     /// `storage`, `path`.
     StorageLost,
+    /// The instance's data is still being restored from a backup, and the operation or the guest has to wait for it.
+    RestoreIncomplete,
     /// The directory cannot be used as a storage pool. Details: `path`, `remedy`.
     StorageUnfit,
     /// The storage pool still holds instance disks. Details: `storage`, `instances` (names).
@@ -214,6 +216,7 @@ impl ErrorCode {
             | Self::MachineKnown
             | Self::AnotherAgent
             | Self::StorageLost
+            | Self::RestoreIncomplete
             | Self::StorageInUse
             | Self::CephFailed
             | Self::MountFailed

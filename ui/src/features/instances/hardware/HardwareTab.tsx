@@ -1,6 +1,7 @@
 import { SPEC_BOUNDS, type Instance } from '../../../api/generated/contract';
 import type { HardwareTarget } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
+import { disksReservedReason } from '../../../domain/restoring';
 import { useI18n, type I18n } from '../../../i18n/useI18n';
 import type { IconName } from '../../../primitives/Icon';
 import { Card } from '../../../primitives/Page';
@@ -49,7 +50,7 @@ export function HardwareTab(props: InstanceProps) {
         icon="plus"
         label={i18n.t('disk.add')}
         dialog={{ kind: 'instance_disk', id: instance.id }}
-        disabledReason={instance.spec.disks.length < SPEC_BOUNDS.disks.max ? instance.disk_move && { key: 'disk_move.in_progress' } : { key: 'disk.full' }}
+        disabledReason={instance.spec.disks.length < SPEC_BOUNDS.disks.max ? disksReservedReason(instance) : { key: 'disk.full' }}
       />
       <AddDeviceMenu context={context} />
     </>

@@ -1,6 +1,7 @@
 import { SPEC_BOUNDS, type HardwareConfig } from '../../../api/generated/contract';
 import { hardwareDisabledReason, listCdDrives } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
+import { disksReservedReason } from '../../../domain/restoring';
 import { useI18n } from '../../../i18n/useI18n';
 import { Button } from '../../../primitives/Button';
 import { diskMoveDisabledReason } from '../diskMove';
@@ -40,7 +41,7 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
             subject={name}
             label={i18n.t('disk.resize')}
             dialog={{ kind: 'instance_disk', id, index }}
-            disabledReason={instance.disk_move && { key: 'disk_move.in_progress' }}
+            disabledReason={disksReservedReason(instance)}
           />
           <InstantButton
             context={context}

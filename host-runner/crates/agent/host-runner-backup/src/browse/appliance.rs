@@ -10,10 +10,10 @@ use tokio::process::Command;
 
 use super::error::BrowseError;
 use super::guestfish::Guestfish;
+use super::served::ServedBackup;
 use crate::host::available_memory;
 use crate::hypervisor::qemu;
 use crate::images::tiny::{self, VmKernel};
-use crate::scratch::UnpackedBackup;
 use crate::sys::fs::create_private_dir;
 use crate::sys::packages::PackagedProgram;
 
@@ -49,15 +49,13 @@ pub fn check_memory() -> Result<(), BrowseError> {
 
 /// Boots an appliance with the disks of `backup`. libguestfs keeps the appliance's image in `cache_dir`.
 pub async fn launch(
-    backup: &UnpackedBackup,
+    backup: &ServedBackup,
     cache_dir: &Path,
     accelerated: bool,
 ) -> Result<Guestfish, BrowseError> {
     check_memory()?;
     create_private_dir(cache_dir)?;
-    // A subdirectory, because the backup chooses the names of its files.
-    let work_dir = backup.dir().join(uuid::Uuid::now_v7().to_string());
-    create_private_dir(&work_dir)?;
+    let work_dir = backup.dir();
     let mut command = Command::new(GUESTFISH.path());
     command
         .args(["--ro", "--no-progress-bars"])
@@ -68,8 +66,8 @@ pub async fn launch(
         )
         .env("LIBGUESTFS_MEMSIZE", GUEST_MEMORY.0.to_string())
         .env("LIBGUESTFS_CACHEDIR", cache_dir)
-        .env("LIBGUESTFS_TMPDIR", &work_dir)
-        .env("TMPDIR", &work_dir)
+        .env("LIBGUESTFS_TMPDIR", work_dir)
+        .env("TMPDIR", work_dir)
         .env("LC_ALL", "C")
         .env_remove("LIBGUESTFS_DEBUG")
         .env_remove("LIBGUESTFS_TRACE");
@@ -119,16 +117,20 @@ fn can_boot_host_kernel(modules_dir: &Path) -> bool {
     !kernels.is_empty() && !kernels.contains(&false)
 }
 
-async fn boot(shell: &mut Guestfish, backup: &UnpackedBackup, accelerated: bool) -> Result<(), BrowseError> {
-    for chain in &backup.disks {
-        let Some(top) = chain.first() else { continue };
-        // Without a format, a raw disk could pose as a qcow2 file whose backing file is any file of the host.
-        let format = format!("format:{}", top.format.as_str());
-        let path = top.path.as_os_str().as_bytes();
-        shell
-            .run("add-drive", &[path, b"readonly:true", format.as_bytes()])
-            .await?;
+async fn boot(shell: &mut Guestfish, backup: &ServedBackup, accelerated: bool) -> Result<(), BrowseError> {
+    let server = format!("server:unix:{}", backup.server.socket().display());
+    for disk in &backup.disks {
+        // Without a format, a disk could pose as a qcow2 file whose backing file is any file of the host.
+        let arguments = [
+            disk.as_str(),
+            "readonly:true",
+            "format:raw",
+            "protocol:nbd",
+            &server,
+        ];
+        shell.run("add-drive", &arguments.map(str::as_bytes)).await?;
     }
+
     let (binary, options) = qemu::confinement(accelerated).await.map_err(launch_error)?;
     shell.run("set-hv", &[binary.as_os_str().as_bytes()]).await?;
     for (option, value) in options {

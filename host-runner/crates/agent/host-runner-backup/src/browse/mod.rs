@@ -1,8 +1,8 @@
 //! Browses the files in a backup.
 //!
-//! A session unpacks the backup into a [scratch directory](super::scratch) and gives its disks to a libguestfs
-//! appliance, so that only a throwaway VM parses partition tables and file systems. Nothing is persisted: the
-//! appliance dies with the agent, and the next agent removes the directory.
+//! A session [serves](served) the backup's disks to a libguestfs appliance, so that only a throwaway VM parses
+//! partition tables and file systems, and only what it reads is fetched. Nothing is persisted: the appliance dies with
+//! the agent, and the next agent removes its [scratch directory](super::scratch).
 
 mod appliance;
 mod directory;
@@ -10,6 +10,7 @@ mod error;
 mod guestfish;
 mod path;
 mod reader;
+mod served;
 mod volumes;
 
 use std::collections::HashMap;
@@ -29,17 +30,16 @@ use uuid::Uuid;
 
 pub use self::error::BrowseError;
 use self::reader::BackupReader;
+use self::served::ServedBackup;
+use super::reading::BackupContents;
 use super::restic::ResticRepository;
-use super::scratch::UnpackedBackup;
-use super::unpack::{BackupContents, RestoreProgress};
 use super::{BackupError, BackupManager, lock};
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 
-/// Each session takes a VM and a copy of the backup's disks.
+/// Each session takes a VM.
 const SESSIONS_MAX: usize = 2;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const QUEUED_REQUESTS_MAX: usize = 16;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Directory, in the state directory, in which libguestfs keeps the appliance's image.
 const APPLIANCE_CACHE_DIR: &str = "backups-appliance";
 
@@ -251,7 +251,7 @@ impl BackupBrowser {
     ) {
         let (task_log, key) = (&self.backups.instances.task_log, task_key(id));
         let opening = Box::pin(self.open_reader(&key, &source));
-        let (_unpacked, mut reader) = match cancelled.run_until_cancelled(opening).await {
+        let (_served, mut reader) = match cancelled.run_until_cancelled(opening).await {
             Some(Ok(opened)) => opened,
             Some(Err(error)) => return task_log.finish(&key, TaskOutcome::Failed(error.to_api())),
             None => return,
@@ -282,27 +282,19 @@ impl BackupBrowser {
         &self,
         key: &TaskKey,
         source: &Source,
-    ) -> Result<(UnpackedBackup, BackupReader), BrowseError> {
+    ) -> Result<(ServedBackup, BackupReader), BrowseError> {
         let backups = &self.backups;
-        let report = |step, percent| backups.instances.task_log.progress(key, step, percent, None);
-        report(TaskStepKind::Wait, None);
+        let report = |step| backups.instances.task_log.progress(key, step, None, None);
+        report(TaskStepKind::Wait);
         appliance::install().await?;
         let contents = BackupContents::read(&source.repository, &source.backup).await?;
-        let progress = Arc::new(RestoreProgress::default());
-        let mut unpacking = Box::pin(backups.unpack_to_scratch(contents, &progress));
-        let unpacked = loop {
-            if let Ok(unpacked) = timeout(PROGRESS_INTERVAL, &mut unpacking).await {
-                break unpacked?;
-            }
-            if let Some(percent) = progress.percent() {
-                report(TaskStepKind::CopyDisks, Some(percent));
-            }
-        };
-        report(TaskStepKind::StartAppliance, None);
+        let served = ServedBackup::start(contents, backups.scratch.clone()).await?;
+
+        report(TaskStepKind::StartAppliance);
         let accelerated = backups.host_info.current().hardware_virtualization.available;
         let cache_dir = backups.state_dir.join(APPLIANCE_CACHE_DIR);
-        let shell = appliance::launch(&unpacked, &cache_dir, accelerated).await?;
-        Ok((unpacked, BackupReader::open(shell).await?))
+        let shell = appliance::launch(&served, &cache_dir, accelerated).await?;
+        Ok((served, BackupReader::open(shell).await?))
     }
 }
 

@@ -11,6 +11,8 @@ mod selection;
 mod source;
 mod warnings;
 
+use std::cmp::Reverse;
+
 use api::{
     ApiError, BackupLocation, PlannedRestore, PoolRestorePlan, PoolRestoreRequest, PoolRestoreScope,
     RestoreAllResponse, StartedPoolRestore,
@@ -122,11 +124,17 @@ impl BackupManager {
 
         let mut requests = Vec::new();
         for &host in hosts.readiness.keys() {
-            let entries = plan.instances.iter().filter(|entry| goes_to(entry, host));
+            let mut entries: Vec<_> = plan
+                .instances
+                .iter()
+                .filter(|entry| goes_to(entry, host))
+                .collect();
+            entries.sort_by_key(|entry| Reverse(self.restore_needs.start_priority(entry)));
             let assignment = RestoreAssignment {
                 coordinator: self.replication.host_id(),
                 settings: RecoveredSettings::default(),
                 restores: entries
+                    .into_iter()
                     .filter_map(|entry| self.queue_entry(entry, &source, &register))
                     .collect(),
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::planner_input::{needs_of, require_architecture};
-use api::{ApiError, Architecture, ErrorCode, HostSnapshot, Mib};
+use api::{ApiError, Architecture, Autostart, ErrorCode, HostSnapshot, Mib};
 use planner::inventory::Requirements;
 use uuid::Uuid;
 
@@ -17,6 +17,7 @@ pub struct InstanceNeeds {
     /// `None` if the backup has not been read.
     pub architecture: Option<Architecture>,
     pub was_running: bool,
+    pub autostart: Autostart,
 }
 
 impl InstanceNeeds {
@@ -29,6 +30,7 @@ impl InstanceNeeds {
         Self {
             requirements,
             architecture: Some(manifest.architecture),
+            autostart: manifest.spec.autostart,
             was_running: manifest
                 .into_record()
                 .is_some_and(|record| record.intent.wanted_running),
@@ -41,6 +43,7 @@ impl InstanceNeeds {
             requirements: Requirements::new(1, Mib(512)),
             architecture: None,
             was_running: false,
+            autostart: Autostart::default(),
         }
     }
 }

@@ -18,9 +18,9 @@ use super::selection::{InstanceFacts, select};
 use super::source::{CONCURRENT_READS_MAX, SourceContents};
 use super::warnings::warning_about;
 use crate::cluster::instance_register::RecoveredRegister;
+use crate::reading::BackupContents;
 use crate::restic::ResticRepository;
 use crate::restore::parse_manifest;
-use crate::unpack::BackupContents;
 use crate::{BackupError, BackupManager, lock};
 
 /// How long one plan reads backups. The next plan continues with the rest.
@@ -29,6 +29,15 @@ const READ_NEEDS_TIMEOUT: Duration = Duration::from_secs(75);
 /// The needs of the instances at the last location, by backup ID. Reading them takes a second or two each.
 #[derive(Debug, Default)]
 pub struct NeedsCache(Mutex<BTreeMap<String, InstanceNeeds>>);
+
+impl NeedsCache {
+    /// Returns a key by which the instances that have to start first are the greatest.
+    pub fn start_priority(&self, entry: &api::PlannedRestore) -> Option<(bool, i64)> {
+        let cache = lock(&self.0);
+        let needs = cache.get(&entry.backup.as_ref()?.backup)?;
+        Some((needs.was_running, needs.autostart.priority.into()))
+    }
+}
 
 /// A plan, and what it takes to carry it out.
 pub struct PreparedRestore {

@@ -528,12 +528,13 @@ impl ImageStore {
         let mut verification = VerificationState::Complete;
         for blob in manifest.blobs() {
             let path = stored.blob_path(blob);
+            let may_be_absent = !needs_disk && manifest.disk.as_ref() == Some(blob);
 
             let is_storage_missing = path
                 .parent()
                 .is_some_and(|dir| dir != stored.blob_dir && !dir.exists());
             if is_storage_missing {
-                if !needs_disk && manifest.disk.as_ref() == Some(blob) {
+                if may_be_absent {
                     continue;
                 }
                 return Err(ImageError::Corrupt {
@@ -550,6 +551,7 @@ impl ImageStore {
                     verification = VerificationState::Pending;
                     continue;
                 }
+                BlobStatus::Missing if may_be_absent => continue,
                 BlobStatus::Missing => "a file is missing".to_owned(),
                 BlobStatus::NotAFile => "one of its files is not a regular file".to_owned(),
                 BlobStatus::WrongSize { actual } => {

@@ -17,6 +17,8 @@ pub(super) enum Listing {
     /// It replaces the version with this digest, but none that has been added since.
     InPlaceOf(Option<String>),
     Never,
+    /// It comes without its disk, so it only starts an instance that has its own.
+    ForStart,
 }
 
 /// An image prepared for transfer to another host.
@@ -69,6 +71,22 @@ impl ImageStore {
         self.receive(&parse_received(manifest)?, &Listing::UnlessTaken, &received_path)
     }
 
+    /// Like [`import_bundle`](Self::import_bundle), but without the image's disk. The version serves only
+    /// [starts](ImageRef::for_start) until it is imported whole.
+    pub fn import_for_start(
+        &self,
+        manifest: &str,
+        received_path: impl Fn(&Path) -> PathBuf,
+    ) -> Result<(), ImageError> {
+        self.receive(&parse_received(manifest)?, &Listing::ForStart, &received_path)
+    }
+
+    /// Returns the path that the disk of the image with this manifest has in the store, if it has one.
+    pub fn disk_path(&self, manifest: &str) -> Option<PathBuf> {
+        let disk = parse_received(manifest).ok()?.disk?;
+        Some(self.paths().blobs.join(disk.digest.blob_name()))
+    }
+
     pub(super) fn receive(
         &self,
         manifest: &ImageManifest,
@@ -87,8 +105,12 @@ impl ImageStore {
             return Ok(());
         }
 
+        let is_for_start = *listing == Listing::ForStart;
+        let blobs =
+            || (manifest.blobs()).filter(|blob| !is_for_start || manifest.disk.as_ref() != Some(*blob));
+
         let mut sources = Vec::new();
-        for blob in manifest.blobs() {
+        for blob in blobs() {
             if !self.has_blob(blob)? {
                 // The sender omits blobs that a retained version already has.
                 let received = received_path(&self.paths().blobs.join(blob.digest.blob_name()));
@@ -111,10 +133,10 @@ impl ImageStore {
             }
         }
 
-        if self.is_current(manifest) || self.may_list(&manifest.name, listing) {
+        if (self.is_current(manifest) && !is_for_start) || self.may_list(&manifest.name, listing) {
             return staging.publish(manifest);
         }
-        self.retain(manifest, &staging.write_manifest(manifest)?)?;
+        self.retain(manifest, blobs(), &staging.write_manifest(manifest)?)?;
         self.paths().collect_garbage()
     }
 
@@ -155,7 +177,7 @@ impl ImageStore {
             Listing::UnlessTaken => current.is_none() && !api::is_pullable_image(name),
             Listing::InPlaceOf(replaced) => current
                 .is_none_or(|current| Some(&current) == replaced.as_ref() && !self.is_added(name, &current)),
-            Listing::Never => false,
+            Listing::Never | Listing::ForStart => false,
         }
     }
 }

@@ -16,6 +16,7 @@ use super::digest::Sha256Hex;
 use super::manifest::{BlobRef, ImageManifest};
 use super::publish::sync_dir;
 use super::store::{StoredImage, file_names, read_manifest_file};
+use super::verifier::BlobStatus;
 use super::{ImageError, ImageStore};
 use crate::state::db::{InstanceRecord, SnapshotRecord, cd_bindings};
 use crate::state::manifest::InstanceManifest;
@@ -212,24 +213,34 @@ impl ImageStore {
     }
 
     pub(super) fn retained_file(&self, blob: &BlobRef) -> Option<PathBuf> {
-        self.retained_files()
-            .into_iter()
-            .find(|file| file.ends_with(blob.digest.blob_name()))
+        let is_intact = |file: &PathBuf| {
+            let status = self.verifier().check(file, blob);
+            matches!(status, Ok(BlobStatus::Intact | BlobStatus::Pending))
+        };
+        let versions = self.retained_versions().into_iter();
+        versions.map(|version| version.blob_path(blob)).find(is_intact)
     }
 
     /// Retains the current version of an image, unless it is missing or corrupt. The caller must hold the
     /// lock.
     pub(super) fn retain_current(&self, name: &str) -> Result<(), ImageError> {
         match self.load_current(name) {
-            Ok(stored) if self.verify_blobs(&stored).is_ok() => {
-                self.retain(&stored.manifest, &self.paths().manifest_path(name))
-            }
+            Ok(stored) if self.verify_blobs(&stored).is_ok() => self.retain(
+                &stored.manifest,
+                stored.manifest.blobs(),
+                &self.paths().manifest_path(name),
+            ),
             _ => Ok(()),
         }
     }
 
-    /// Retains a version whose blobs are in the store. The caller must hold the lock.
-    pub(super) fn retain(&self, manifest: &ImageManifest, manifest_file: &Path) -> Result<(), ImageError> {
+    /// Retains a version with these of its `blobs`, which must be in the store. The caller must hold the lock.
+    pub(super) fn retain<'a>(
+        &self,
+        manifest: &ImageManifest,
+        blobs: impl IntoIterator<Item = &'a BlobRef>,
+        manifest_file: &Path,
+    ) -> Result<(), ImageError> {
         let (paths, digest) = (self.paths(), manifest.digest());
         if self
             .load_retained(&digest)
@@ -242,7 +253,7 @@ impl ImageStore {
         let staged = tempfile::tempdir_in(&paths.staging).map_err(io_error)?;
         // A hard link preserves the manifest's mtime, which records when the version became current.
         fs::hard_link(manifest_file, staged.path().join(MANIFEST_FILE)).map_err(io_error)?;
-        for blob in manifest.blobs() {
+        for blob in blobs {
             let link = staged.path().join(blob.digest.blob_name());
             // A link to a blob on a storage is linked like a blob.
             if !link.exists() {

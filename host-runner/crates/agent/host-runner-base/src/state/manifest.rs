@@ -148,6 +148,11 @@ impl InstanceManifest {
         self.intent.as_ref()?.migration.as_ref()
     }
 
+    /// Returns the ID of the restore that has yet to fill the instance's disks.
+    pub fn restore(&self) -> Option<Uuid> {
+        self.intent.as_ref()?.restore
+    }
+
     /// Returns the instance's snapshot schedule.
     pub fn snapshot_job(&self) -> Option<Box<SnapshotJob>> {
         self.intent.as_ref()?.snapshot_job.clone()

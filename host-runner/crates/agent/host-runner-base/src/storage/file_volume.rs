@@ -116,11 +116,20 @@ impl Volume for FileVolume {
     }
 
     fn size(&self) -> Result<u64, FileError> {
-        Ok(self.disk.chain()?.first().map_or(0, |top| top.virtual_size))
+        Ok(self
+            .disk
+            .outline()?
+            .files
+            .first()
+            .map_or(0, |top| top.virtual_size))
     }
 
     fn backend(&self) -> Result<DiskBackend, FileError> {
-        self.disk.chain().map(DiskBackend::Files)
+        let outline = self.disk.outline()?;
+        Ok(match outline.files.first() {
+            Some(top) if !outline.is_complete => DiskBackend::Restoring(top.clone()),
+            _ => DiskBackend::Files(outline.files),
+        })
     }
 
     /// Every change to the files is atomic, and they belong to one instance directory.

@@ -4,6 +4,7 @@ pub mod ceph;
 pub mod disks;
 pub mod file_volume;
 mod host_name;
+pub mod nbd;
 pub mod physical;
 pub mod pools;
 pub mod rbd;

@@ -31,14 +31,17 @@ pub enum VolumeContents {
 pub enum DiskBackend {
     /// A backing chain, starting with the writable top layer.
     Files(Vec<DiskFile>),
+    /// The writable top layer of a chain that is being restored. The agent serves what is below it over NBD.
+    Restoring(DiskFile),
     Rbd(RbdImage),
 }
 
 impl DiskBackend {
-    /// Returns the layer files, top first. An RBD image has none.
+    /// Returns the layer files that can be opened, top first. An RBD image has none.
     pub fn files(&self) -> &[DiskFile] {
         match self {
             Self::Files(chain) => chain,
+            Self::Restoring(top) => std::slice::from_ref(top),
             Self::Rbd(_) => &[],
         }
     }

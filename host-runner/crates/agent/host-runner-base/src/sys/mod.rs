@@ -13,6 +13,7 @@ pub mod lockfile;
 pub mod log_buffer;
 pub mod magic_wake;
 pub mod mounts;
+pub mod open_dir;
 pub mod packages;
 pub(crate) mod partition_table;
 pub mod paths;

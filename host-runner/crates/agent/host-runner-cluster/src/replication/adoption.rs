@@ -308,6 +308,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         // Only a restore, which a user has asked for, makes an ordinary instance of an orphan.
         orphan_of: record.intent.orphan_of.take().filter(|_| !metadata.is_backup),
         restored: record.intent.restored.take().filter(|_| metadata.is_backup),
+        restore: record.intent.restore.filter(|_| metadata.is_backup),
         ..InstanceIntent::stopped()
     };
     if let Some(app) = intent.app.as_mut().filter(|_| metadata.is_backup) {

@@ -230,6 +230,7 @@ impl ReplicationManager {
             let backing = files.volumes(id, &disks)?.into_iter().map(|volume| {
                 Ok::<_, FileError>(match volume.backend()? {
                     DiskBackend::Files(chain) => chain.get(1).map(DiskFile::name),
+                    DiskBackend::Restoring(_) => None,
                     DiskBackend::Rbd(_) => Some(CURRENT_LAYER.to_owned()),
                 })
             });

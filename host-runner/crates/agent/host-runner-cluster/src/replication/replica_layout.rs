@@ -163,7 +163,7 @@ impl ReplicaLayout {
             .collect();
         for (index, layers) in metadata.retained_layers().iter().enumerate() {
             for layer in layers {
-                let chain = self.disk(index).chain_of_layer(layer)?;
+                let chain = self.disk(index).outline_of_layer(layer)?.files;
                 needed.extend(chain.into_iter().map(|file: DiskFile| file.path));
             }
         }

@@ -117,6 +117,9 @@ pub(super) fn check_disks_idle(record: &InstanceRecord, action: &'static str) ->
     if intent.deleting || intent.superseded_by.is_some() {
         return Err(wrong_state(record, action));
     }
+    if record.is_restoring() {
+        return Err(InstanceError::Restoring);
+    }
     if let Some(previous) = &intent.disk_move {
         let storage = previous
             .leftover()

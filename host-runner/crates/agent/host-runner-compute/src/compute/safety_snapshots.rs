@@ -145,8 +145,9 @@ fn thin_container_changes(record: &mut InstanceRecord) {
 
 /// Returns the safety snapshots that can be deleted now. `is_old` tells whether [`LIFETIME`] has passed since a time.
 pub(super) fn expired(record: &InstanceRecord, is_old: impl Fn(Timestamp) -> bool) -> Vec<Uuid> {
-    let is_busy =
-        record.intent.rollback_to.is_some() || record.active_migration().is_some() || record.is_moving_disk();
+    let is_busy = record.intent.rollback_to.is_some()
+        || record.active_migration().is_some()
+        || record.has_reserved_disks();
     if is_busy || !record.is_resident() {
         return Vec::new();
     }

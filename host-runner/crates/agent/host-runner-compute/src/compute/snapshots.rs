@@ -8,7 +8,7 @@ use api::{
 use uuid::Uuid;
 
 use crate::compute::manager::{
-    CreateOutcome, InstanceError, InstanceManager, InstanceSource, Precondition, check_not_moving_disk,
+    CreateOutcome, InstanceError, InstanceManager, InstanceSource, Precondition, check_disks_not_reserved,
     snapshot_layers, wrong_state,
 };
 use crate::compute::safety_snapshots::{self, Replacement};
@@ -43,7 +43,7 @@ impl InstanceManager {
             if current.snapshots.iter().any(|other| other.info.id == snapshot) {
                 return Ok(None);
             }
-            check_not_moving_disk(current)?;
+            check_disks_not_reserved(current)?;
             check_limit(current)?;
             if body.memory && current.may_be_running() && current.spec.hardware().has_passthrough() {
                 let name = current.spec.name.clone();
@@ -68,7 +68,7 @@ impl InstanceManager {
             if current.is_in_cutover() {
                 return Err(InstanceError::Migrating);
             }
-            check_not_moving_disk(current)?;
+            check_disks_not_reserved(current)?;
             if current.intent.rollback_to == Some(snapshot) {
                 return Err(wrong_state(current, "delete the rollback target of"));
             }
@@ -129,7 +129,7 @@ impl InstanceManager {
             if current.is_in_cutover() {
                 return Err(InstanceError::Migrating);
             }
-            check_not_moving_disk(current)?;
+            check_disks_not_reserved(current)?;
             snapshot_layers(current, snapshot)?;
             self.files.check_pools_available(&current.spec.disks)?;
             // Do not power off a guest that could not start again.
@@ -161,7 +161,7 @@ impl InstanceManager {
         let source = self.registry.get(id).await;
         let mut source = source.ok_or(InstanceError::NotFound { id })?;
         source.restore_container(snapshot);
-        check_not_moving_disk(&source)?;
+        check_disks_not_reserved(&source)?;
         let layers = snapshot_layers(&source, snapshot)?.to_vec();
 
         // The guest mounts them as it boots, and two apps that write to one share corrupt it.

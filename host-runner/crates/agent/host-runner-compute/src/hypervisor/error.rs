@@ -128,6 +128,10 @@ pub enum HypervisorError {
         /// Location of the guest's disk.
         path: PathBuf,
     },
+    #[error(
+        "the guest is paused, because a request to one of its disks has failed; check the storage, and the guest continues once it works"
+    )]
+    DiskRequestFailed,
     /// The guest is running without a network.
     #[error(
         "the guest has no network: passt, its network backend, exited and could not be restarted yet; restart the \
@@ -231,6 +235,7 @@ impl HypervisorError {
             | Self::NetworkDown
             | Self::LoopbackFilterExited
             | Self::TpmExited
+            | Self::DiskRequestFailed
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. } => hypervisor_failed(message),
         }
@@ -256,6 +261,7 @@ impl HypervisorError {
             | Self::GuestPanicked
             | Self::LoopbackFilterExited
             | Self::TpmExited
+            | Self::DiskRequestFailed
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. }
             | Self::File(_) => false,
@@ -286,6 +292,7 @@ impl HypervisorError {
             | Self::GuestPanicked
             | Self::LoopbackFilterExited
             | Self::TpmExited
+            | Self::DiskRequestFailed
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. }
             | Self::File(_) => None,

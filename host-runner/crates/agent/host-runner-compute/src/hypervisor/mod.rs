@@ -24,7 +24,7 @@ mod ports;
 mod process;
 pub mod qemu;
 mod selection;
-mod sockets;
+pub mod sockets;
 mod user;
 mod variable_store;
 mod windows_setup;
@@ -108,6 +108,11 @@ pub struct GuestDisk {
 }
 
 impl GuestDisk {
+    /// Returns whether the agent has to serve what is below the top layer.
+    pub fn is_restoring(&self) -> bool {
+        matches!(self.backend, DiskBackend::Restoring(_))
+    }
+
     /// Returns the backing chain, starting with the writable top layer. Empty for an RBD image.
     pub fn chain(&self) -> &[DiskFile] {
         self.backend.files()
@@ -405,6 +410,16 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         index: usize,
         backing: &[DiskFile],
     ) -> Result<(), HypervisorError>;
+
+    /// Switches a disk that the agent has served during its restore to the files `backing`. Idempotent.
+    async fn detach_restore(&mut self, _index: usize, _backing: &[DiskFile]) -> Result<(), HypervisorError> {
+        Ok(())
+    }
+
+    /// Resumes a guest that a failed disk request has paused. The request is repeated, and may pause it again.
+    async fn retry_disk_requests(&mut self) -> Result<(), HypervisorError> {
+        Ok(())
+    }
 
     /// Loads saved memory into a guest launched with [`LaunchConfig::restores_state`], unless the launch
     /// already loaded it. The guest stays paused.

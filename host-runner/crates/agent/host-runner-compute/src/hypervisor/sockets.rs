@@ -78,7 +78,7 @@ impl GuestSockets {
 
 /// Returns whether the directory's file system supports sockets. Uses `/proc/self/fd` because the real path
 /// may be too long for a socket address.
-fn supports_sockets(dir: &Path) -> bool {
+pub fn supports_sockets(dir: &Path) -> bool {
     let Ok(dir) = File::open(dir) else {
         return false;
     };

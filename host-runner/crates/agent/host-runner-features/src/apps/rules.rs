@@ -49,7 +49,8 @@ pub(super) fn app_error(why: &str, message: impl Into<String>) -> ApiError {
 /// Returns whether a deployment can go on. It pauses while the instance or its disks are on the move.
 pub(super) fn can_proceed(record: &InstanceRecord) -> bool {
     let intent = &record.intent;
-    let is_moving = record.active_migration().is_some() || record.is_incoming() || record.is_moving_disk();
+    let is_moving =
+        record.active_migration().is_some() || record.is_incoming() || record.has_reserved_disks();
     let is_leaving = intent.deleting || intent.superseded_by.is_some() || intent.rollback_to.is_some();
     // A guest that has ignored its restart lacks the folders and devices that the project expects.
     let is_up = record.status.state == RunState::Running && !record.is_shutdown_overdue();

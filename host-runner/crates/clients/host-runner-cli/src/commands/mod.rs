@@ -305,8 +305,8 @@ fn error_chain(error: &dyn Error) -> String {
 
 fn init_logging(format: LogFormat, manages_guests: bool) {
     let level = if manages_guests { "info" } else { "warn" };
-    // The caller reports an untrusted certificate. As a logged error, it would also become a health problem.
-    let default = format!("{level},rustls_platform_verifier=off");
+    // Their callers report these libraries' failures. As logged errors, they would also become health problems.
+    let default = format!("{level},rustls_platform_verifier=off,rustic_core=off");
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -852,6 +852,11 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub restored: Option<Box<super::Restoration>>,
+    /// Present while its data is still being restored from a backup. The instance can run, but depends on the backup's
+    /// target. Snapshots, clones, exports, backups, replication, migrations and disk moves wait for the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restoring: Option<Box<super::RestoreStatus>>,
     /// Port forwards whose requested host ports were in use on this host during a failover. The host chose
     /// other ports and removed the fixed ones from the spec. Cleared on the next start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -88,6 +88,7 @@ impl RegisteredInstance {
             moving: None,
             recovered: None,
             restored: None,
+            restoring: None,
             ports_given_up: Vec::new(),
             left_of: None,
             reset_to: None,

@@ -12,6 +12,7 @@ mod mirror;
 mod mirror_state;
 mod record;
 mod reserve;
+mod restore;
 mod row;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ pub use record::{
     InstanceStatus, LaunchRecord, MigrationState, PowerState, ReinstallOrigin, ReplicationJob, RuntimeState,
     SnapshotJob, SnapshotRecord, UnixUser,
 };
+pub use restore::{RestorePhase, RestoreState};
 pub use row::QuarantinedRow;
 
 use self::reserve::SpaceReserve;

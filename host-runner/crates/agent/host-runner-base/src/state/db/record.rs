@@ -94,6 +94,9 @@ pub struct InstanceIntent {
     /// The last rollback or restore on this host, from which the instance's history learns of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Box<api::Restoration>>,
+    /// The ID of the restore that is still filling the disks' layers. It stays with them, also in the recycle bin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Uuid>,
     /// Whether fixed host ports may be replaced if they are in use. Set when this run replaces a failed one,
     /// where starting matters more than keeping the port numbers.
     #[serde(rename = "stands_in", default, skip_serializing_if = "std::ops::Not::not")]
@@ -382,6 +385,7 @@ impl InstanceIntent {
             ha_protected: false,
             recovered: None,
             restored: None,
+            restore: None,
             may_reassign_ports: false,
             reassigned_ports: Vec::new(),
             reassigned_udp_ports: Vec::new(),
@@ -706,6 +710,8 @@ pub struct RuntimeState {
     pub is_leaving_service: bool,
     /// What was wrong with the instance's app when it was last watched.
     pub app_faults: Vec<api::AppFault>,
+    /// The state of the restore in the intent.
+    pub restore: Option<Box<super::RestoreState>>,
 }
 
 /// The Unix user who made a request, as resolved at that time.
@@ -1032,6 +1038,7 @@ impl InstanceRecord {
             moving: migration,
             recovered: self.intent.recovered,
             restored: self.intent.restored.clone(),
+            restoring: self.restore_status().map(Box::new),
             ports_given_up: self.intent.reassigned_ports.clone(),
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,

@@ -11,7 +11,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use super::LayerFormat;
+use super::{LayerFormat, LayerSource};
 
 const MAGIC: [u8; 4] = *b"QFI\xfb";
 /// Number of bytes to read. The header, its extensions and the backing file name are all in the first
@@ -46,7 +46,18 @@ impl Qcow2Header {
                 read => filled += read,
             }
         }
-        Self::parse(&bytes).ok_or_else(|| {
+        Self::check(&bytes)
+    }
+
+    /// Like [`read`](Self::read), for a layer that is not a local file.
+    pub fn read_from(layer: &dyn LayerSource) -> io::Result<Self> {
+        let mut bytes = [0; HEADER_READ_SIZE];
+        layer.fill(&mut bytes, 0)?;
+        Self::check(&bytes)
+    }
+
+    fn check(header: &[u8]) -> io::Result<Self> {
+        Self::parse(header).ok_or_else(|| {
             let message = "the disk was not created by this agent, or its header has been modified";
             io::Error::new(io::ErrorKind::InvalidData, message)
         })

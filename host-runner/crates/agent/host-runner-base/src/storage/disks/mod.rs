@@ -33,8 +33,11 @@ mod mirror;
 mod qcow2_view;
 mod relocate;
 mod removal;
+mod restoring;
+mod sourced;
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
@@ -49,6 +52,8 @@ pub use self::image::{DiskReader, HoleFinder};
 use self::merge_policy::Urgency;
 pub use self::qcow2_view::Qcow2View;
 pub use self::relocate::has_pins;
+pub use self::restoring::{RESTORING_PREFIX, restore_incomplete};
+pub use self::sourced::SourcedDisk;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};
@@ -95,6 +100,27 @@ impl LayerFormat {
             .into_iter()
             .find(|format| format.as_str() == name)
     }
+
+    /// Returns the format of the immutable layer with this file name.
+    pub fn of_layer(name: &str) -> Self {
+        if Path::new(name)
+            .extension()
+            .is_some_and(|extension| extension == "qcow2")
+        {
+            Self::Qcow2
+        } else {
+            Self::Raw
+        }
+    }
+}
+
+/// The contents of a layer that is not, or not completely, a local file.
+pub trait LayerSource: Debug + Send + Sync {
+    /// Returns the length of the layer's file.
+    fn length(&self) -> io::Result<u64>;
+
+    /// Fills `buffer` with the file's data at `offset`. What lies beyond its end reads as zeroes. Blocks.
+    fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 }
 
 /// One layer of a backing chain.
@@ -220,40 +246,14 @@ impl Disk {
     /// Returns all layers, top first.
     ///
     /// # Errors
-    /// Fails if a layer is missing or has a header that the agent would not have written.
+    /// Fails if a layer is missing, is still being restored, or has a header that the agent would not have written.
     pub fn chain(&self) -> Result<Vec<DiskFile>, FileError> {
-        let format = self.format();
-        self.read_chain(self.path(format), format)
+        self.outline()?.into_complete()
     }
 
     /// Like [`chain`](Self::chain), but starts at an immutable layer.
     pub fn chain_of_layer(&self, layer: &str) -> Result<Vec<DiskFile>, FileError> {
-        let path = self.layer_path(layer)?;
-        let format = if Path::new(layer)
-            .extension()
-            .is_some_and(|extension| extension == "qcow2")
-        {
-            LayerFormat::Qcow2
-        } else {
-            LayerFormat::Raw
-        };
-        self.read_chain(path, format)
-    }
-
-    fn read_chain(&self, top: PathBuf, format: LayerFormat) -> Result<Vec<DiskFile>, FileError> {
-        let mut chain = Vec::new();
-        let mut next = Some((top, format));
-        while let Some((path, format)) = next {
-            if chain.len() == MAX_CHAIN_LENGTH {
-                return Err(invalid_layer(&path, "the backing chain is too long"));
-            }
-            let (file, backing) = DiskFile::read(path, format)?;
-            next = backing
-                .map(|(name, format)| Ok::<_, FileError>((self.layer_path(&name)?, format)))
-                .transpose()?;
-            chain.push(file);
-        }
-        Ok(chain)
+        self.outline_of_layer(layer)?.into_complete()
     }
 
     /// Returns the path of an immutable layer. Rejects names that the agent would not generate: they may come
@@ -349,7 +349,7 @@ impl Disk {
     /// # Errors
     /// Fails if the layer or one of its backing files is missing, or the file system is full.
     pub fn reset_to_layer(&self, layer: &str) -> Result<(), FileError> {
-        let chain = self.chain_of_layer(layer)?;
+        let chain = self.outline_of_layer(layer)?.files;
         let Some(first) = chain.first() else {
             return Err(invalid_layer(&self.dir, "the disk has no layers"));
         };
@@ -697,7 +697,9 @@ pub fn top_layer_usage(dir: &Path) -> Mib {
 /// Returns the space used by disk files that are not shared, which deleting `dir` would free.
 pub fn exclusive_bytes(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_disk = |name: &str| name.starts_with("disk") || is_immutable_layer(name);
+    let is_disk = |name: &str| {
+        name.starts_with("disk") || name.starts_with(RESTORING_PREFIX) || is_immutable_layer(name)
+    };
     let disk_files = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_disk));
     disk_files
         .filter_map(|entry| entry.metadata().ok())

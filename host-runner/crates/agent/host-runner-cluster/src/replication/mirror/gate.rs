@@ -19,7 +19,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::nbd::{self, Reply, Requests, protocol_error};
+use super::nbd::{Reply, Requests, accept_any_export};
+use crate::storage::nbd::{self, protocol_error};
 
 /// How long the replica may leave all requests unanswered. Together with an election in the cluster store, which
 /// runs at the same time, this keeps the guest's stall below 10 seconds.
@@ -155,13 +156,7 @@ pub async fn run_released(mut guest: impl AsyncRead + AsyncWrite + Unpin) -> io:
     let _client_flags = guest.read_u32().await?;
     read_go_option(&mut guest).await?;
     let (from_guest, to_guest) = split(guest);
-    discard_requests(
-        from_guest,
-        to_guest,
-        nbd::accept_any_export(),
-        Requests::default(),
-    )
-    .await
+    discard_requests(from_guest, to_guest, accept_any_export(), Requests::default()).await
 }
 
 /// Relays the handshake, but declines every extension, so that all replies have the simple form.
@@ -318,8 +313,9 @@ async fn discard_requests(
 mod tests {
     use tokio::io::{DuplexStream, duplex};
 
-    use super::nbd::tests::{reply, write_request};
+    use super::super::nbd::tests::write_request;
     use super::*;
+    use crate::storage::nbd::reply;
 
     const EIO: u32 = 5;
     /// Longer than any timeout of the gate. The tests' clock is simulated.

@@ -1,37 +1,14 @@
-//! The framing of the NBD protocol, as far as the gate needs it. No I/O.
-//!
-//! Source: <https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md>. All integers are big-endian.
+//! Follows the NBD traffic between QEMU and a replica, as far as the gate needs it. No I/O.
 
 use std::collections::HashMap;
 use std::io;
 
 use bytes::{Buf as _, BufMut as _};
 
-/// A server's greeting, with the flag for the fixed newstyle handshake.
-pub const GREETING: &[u8; GREETING_BYTES] = b"NBDMAGICIHAVEOPT\0\x01";
-pub const GREETING_BYTES: usize = 18;
-pub const OPTION_HEADER_BYTES: usize = 16;
-pub const OPTION_REPLY_HEADER_BYTES: usize = 20;
-pub const REPLY_BYTES: usize = 16;
-const REQUEST_BYTES: usize = 28;
-
-pub const OPT_GO: u32 = 7;
-pub const REP_ACK: u32 = 1;
-const REP_INFO: u32 = 3;
-pub const REP_ERROR_BIT: u32 = 1 << 31;
-const REP_ERR_UNSUP: u32 = REP_ERROR_BIT | 1;
-const OPTION_REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
-
-const REQUEST_MAGIC: u32 = 0x2560_9513;
-const REPLY_MAGIC: u32 = 0x6744_6698;
-const CMD_READ: u16 = 0;
-const CMD_WRITE: u16 = 1;
-const CMD_DISCONNECT: u16 = 2;
-const CMD_FLUSH: u16 = 3;
-const CMD_TRIM: u16 = 4;
-const CMD_WRITE_ZEROES: u16 = 6;
-const EIO: u32 = 5;
-pub const ENOSPC: u32 = 28;
+use crate::storage::nbd::{
+    CMD_DISCONNECT, CMD_FLUSH, CMD_READ, CMD_TRIM, CMD_WRITE, CMD_WRITE_ZEROES, EIO, REPLY_BYTES,
+    REPLY_MAGIC, REQUEST_BYTES, REQUEST_MAGIC, Request, accept_export, protocol_error, reply,
+};
 
 /// QEMU's limits on the payload of a request, and on the requests in flight.
 const PAYLOAD_BYTES_MAX: u32 = 32 << 20;
@@ -39,35 +16,11 @@ const IN_FLIGHT_MAX: usize = 1024;
 /// Identifies the gate's own requests. QEMU numbers its requests from 0, or derives the numbers from an address.
 const PROBE_COOKIE: u64 = u64::MAX;
 
-pub fn protocol_error(problem: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, problem)
-}
-
-/// Returns the reply that declines a handshake option.
-pub fn unsupported_option(option: u32) -> Vec<u8> {
-    option_reply(option, REP_ERR_UNSUP, 0)
-}
-
 /// Returns the replies that accept `NBD_OPT_GO` with a writable export, larger than any disk.
 pub fn accept_any_export() -> Vec<u8> {
     /// `HAS_FLAGS`, `SEND_FLUSH`, `SEND_FUA`, `SEND_TRIM` and `SEND_WRITE_ZEROES`.
     const FLAGS: u16 = 0b110_1101;
-    const INFO_EXPORT: u16 = 0;
-    let mut replies = option_reply(OPT_GO, REP_INFO, 12);
-    replies.put_u16(INFO_EXPORT);
-    replies.put_u64(1 << 50);
-    replies.put_u16(FLAGS);
-    replies.extend(option_reply(OPT_GO, REP_ACK, 0));
-    replies
-}
-
-fn option_reply(option: u32, kind: u32, length: u32) -> Vec<u8> {
-    let mut reply = Vec::with_capacity(OPTION_REPLY_HEADER_BYTES);
-    reply.put_u64(OPTION_REPLY_MAGIC);
-    reply.put_u32(option);
-    reply.put_u32(kind);
-    reply.put_u32(length);
-    reply
+    accept_export(1 << 50, FLAGS)
 }
 
 /// The header of a reply to a request.
@@ -133,20 +86,23 @@ impl Requests {
     }
 
     fn accept_header(&mut self) -> io::Result<()> {
-        let mut header = self.header.as_slice();
-        let (magic, _flags, command) = (header.get_u32(), header.get_u16(), header.get_u16());
-        let (cookie, _offset, length) = (header.get_u64(), header.get_u64(), header.get_u32());
-        let reply_bytes = match (magic, command) {
-            (REQUEST_MAGIC, CMD_DISCONNECT) => {
+        let Request {
+            command,
+            cookie,
+            length,
+            ..
+        } = Request::parse(&self.header)?;
+        let reply_bytes = match command {
+            CMD_DISCONNECT => {
                 self.has_disconnected = true;
                 return Ok(());
             }
-            (REQUEST_MAGIC, CMD_READ) if length <= PAYLOAD_BYTES_MAX => length,
-            (REQUEST_MAGIC, CMD_WRITE) if length <= PAYLOAD_BYTES_MAX => {
+            CMD_READ if length <= PAYLOAD_BYTES_MAX => length,
+            CMD_WRITE if length <= PAYLOAD_BYTES_MAX => {
                 self.receiving = (length > 0).then_some((cookie, length as usize));
                 0
             }
-            (REQUEST_MAGIC, CMD_FLUSH | CMD_TRIM | CMD_WRITE_ZEROES) => 0,
+            CMD_FLUSH | CMD_TRIM | CMD_WRITE_ZEROES => 0,
             _ => return Err(protocol_error("invalid NBD request")),
         };
         if cookie == PROBE_COOKIE
@@ -203,9 +159,7 @@ impl Requests {
         self.in_flight.retain(|cookie, read_bytes| {
             let is_incomplete = Some(*cookie) == receiving;
             if !is_incomplete && *cookie != PROBE_COOKIE {
-                replies.put_u32(REPLY_MAGIC);
-                replies.put_u32(if *read_bytes == 0 { 0 } else { EIO });
-                replies.put_u64(*cookie);
+                replies.extend(reply(*cookie, if *read_bytes == 0 { 0 } else { EIO }));
             }
             is_incomplete
         });
@@ -225,15 +179,6 @@ pub mod tests {
         request.put_u32(length);
         request.put_bytes(0x25, length as usize);
         request
-    }
-
-    pub fn reply(cookie: u64, error: u32) -> Vec<u8> {
-        [
-            &REPLY_MAGIC.to_be_bytes()[..],
-            &error.to_be_bytes(),
-            &cookie.to_be_bytes(),
-        ]
-        .concat()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Autostart order after a host reboot, so that a database starts before its clients.
+//! Autostart order after a host reboot or the restore of a pool, so that a database starts before its clients.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,14 +19,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Orders the instances that restart after a host reboot by their autostart priority.
 #[derive(Debug)]
 pub struct BootOrder {
-    created_at: Instant,
     entries: Mutex<HashMap<Uuid, BootEntry>>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct BootEntry {
     autostart: Autostart,
+    joined_at: Instant,
     started_at: Option<Instant>,
+}
+
+impl BootEntry {
+    fn new(autostart: Autostart) -> Self {
+        Self {
+            autostart,
+            joined_at: Instant::now(),
+            started_at: None,
+        }
+    }
 }
 
 impl BootOrder {
@@ -36,24 +46,19 @@ impl BootOrder {
             let launch = record.launch.as_ref();
             record.intent.wanted_running && launch.is_some_and(|launch| launch.boot_id != boot_id)
         };
-        let entry = |record: &InstanceRecord| {
-            let autostart = record.spec.autostart;
-            (
-                record.id,
-                BootEntry {
-                    autostart,
-                    started_at: None,
-                },
-            )
-        };
+        let entry = |record: &InstanceRecord| (record.id, BootEntry::new(record.spec.autostart));
         Self {
-            created_at: Instant::now(),
             entries: Mutex::new(records.values().filter(ran_before).map(entry).collect()),
         }
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<Uuid, BootEntry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds an instance that is about to be restored. Those with a higher priority must have joined before.
+    pub fn join(&self, id: Uuid, autostart: Autostart) {
+        self.entries().insert(id, BootEntry::new(autostart));
     }
 
     /// Returns how long the instance must wait before checking again, or `None` if it can start. Instances
@@ -67,7 +72,7 @@ impl BootOrder {
         let remaining = higher_priority.map(|other| match other.started_at {
             Some(started_at) => (started_at + Duration::from_secs(other.autostart.delay_s.into()))
                 .saturating_duration_since(Instant::now()),
-            None if self.created_at.elapsed() < START_WAIT_TIMEOUT => POLL_INTERVAL,
+            None if other.joined_at.elapsed() < START_WAIT_TIMEOUT => POLL_INTERVAL,
             None => Duration::ZERO,
         });
         remaining.max().filter(|remaining| !remaining.is_zero())

@@ -60,6 +60,10 @@ pub fn next_step(record: &InstanceRecord, guest: ObservedGuest, can_resize: bool
         return Some(DiskStep::Resize);
     }
 
+    if record.is_restoring() {
+        return None;
+    }
+
     let is_due = |snapshot: &SnapshotRecord| {
         snapshot.is_pending() && (guest == ObservedGuest::Absent || !precedes_rollback(record, snapshot))
     };

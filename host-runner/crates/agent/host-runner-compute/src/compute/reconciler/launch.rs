@@ -87,8 +87,9 @@ impl GuestLauncher<'_> {
 
         let started_by = boot.boot_method();
         let mut spec = record.spec.clone();
-        if record.is_synchronous() && spec.hypervisor_needed() == HypervisorRequest::Auto {
-            // Only QEMU can mirror its disks.
+        let needs_qemu = record.is_synchronous() || record.is_restoring();
+        if needs_qemu && spec.hypervisor_needed() == HypervisorRequest::Auto {
+            // Only QEMU can mirror its disks, or read them from the agent.
             spec.engine = HypervisorRequest::Qemu;
         }
         let chosen = context.hypervisors.select(&spec, started_by);

@@ -31,6 +31,7 @@ mod rbd_access;
 mod readiness_probe;
 mod released_ports;
 mod reset_backoff;
+mod restore;
 mod stop;
 mod worker;
 
@@ -182,6 +183,10 @@ impl Reconciler {
     fn wake_ups(&self) -> MutexGuard<'_, HashMap<Uuid, Arc<Notify>>> {
         // A panic cannot leave the map inconsistent, so a poisoned lock is safe to use.
         self.wake_ups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn boot_order(&self) -> &BootOrder {
+        &self.context.boot_order
     }
 
     /// Requests a pass for the instance, spawning its worker if necessary.

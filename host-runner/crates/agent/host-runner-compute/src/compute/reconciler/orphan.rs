@@ -173,6 +173,7 @@ fn reinstated_record(record: &InstanceRecord, records: &InstanceRecords) -> Opti
         replication: original.intent.replication.take(),
         snapshot_job: original.intent.snapshot_job.take(),
         app: original.intent.app.take(),
+        restore: record.intent.restore,
         ..InstanceIntent::stopped()
     };
     if should_run {
@@ -219,6 +220,7 @@ fn orphan_record(record: &InstanceRecord, records: &InstanceRecords) -> Instance
         spec,
         intent: InstanceIntent {
             orphan_of: Some(record.spec.name.clone()),
+            restore: record.intent.restore,
             app: record.intent.app.as_ref().map(|app| app.for_copy()),
             ..InstanceIntent::stopped()
         },

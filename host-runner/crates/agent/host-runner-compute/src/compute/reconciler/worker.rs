@@ -28,6 +28,7 @@ use super::port_forwards::PortForwarder;
 use super::power_cut;
 use super::rbd_access::{RbdAccess, decide_clean_exit};
 use super::reset_backoff::ResetStreak;
+use super::restore::{self, RequestRetrier};
 use super::{
     Consoles, LastLaunch, ObservedGuest, ObservedState, OverduePolicy, ReconcileDecision, ReconcileStep,
     ReconcilerContext, StopProgress, decide, readiness_probe,
@@ -99,6 +100,7 @@ pub struct InstanceWorker {
     compaction_due: bool,
     compaction: Option<Compaction>,
     disk_mover: DiskMover,
+    request_retrier: RequestRetrier,
     migration_blocker: BlockerProbe,
     /// Origin of this worker's monotonic clock.
     clock_origin: Instant,
@@ -148,6 +150,7 @@ impl InstanceWorker {
             compaction_due: true,
             compaction: None,
             disk_mover: DiskMover::default(),
+            request_retrier: RequestRetrier::default(),
             migration_blocker: BlockerProbe::default(),
             clock_origin: Instant::now(),
         }
@@ -200,6 +203,10 @@ impl InstanceWorker {
 
         // A disk move comes first, because it may hold the guest paused.
         if self.move_disk(&record, observed.guest).await == MoveProgress::Advanced {
+            return PassOutcome::Requeue(Duration::ZERO);
+        }
+
+        if self.follow_restore(&record, observed.guest).await {
             return PassOutcome::Requeue(Duration::ZERO);
         }
 
@@ -313,6 +320,7 @@ impl InstanceWorker {
         obstacle: Option<ApiError>,
     ) -> Option<ReconcileDecision> {
         let mut wait = ReconcileDecision::start_blocked();
+        let obstacle = obstacle.or_else(|| restore::launch_blocker(record));
         if let Some(obstacle) = obstacle.or_else(|| self.context.permits.start_blocker(record)) {
             self.start_blocker = Some(obstacle);
         } else if record.intent.mirror.is_some() || record.is_switching_disk() {
@@ -415,6 +423,27 @@ impl InstanceWorker {
         {
             self.context.io_readings.refresh(self.id, guest.as_mut()).await;
         }
+    }
+
+    /// Does the guest's part in a restore. Returns whether the record has changed.
+    async fn follow_restore(&mut self, record: &InstanceRecord, observed: ObservedGuest) -> bool {
+        if let Some(guest) = &mut self.guest {
+            (self.request_retrier)
+                .step(record, guest.as_mut(), Instant::now())
+                .await;
+        }
+
+        let detached = Box::pin(restore::detach(
+            &self.context,
+            record,
+            observed,
+            self.guest.as_mut(),
+        ))
+        .await;
+        detached.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot switch the guest to its restored disks");
+            false
+        })
     }
 
     /// Performs the next step of a disk move, if there is one.
@@ -544,7 +573,7 @@ impl InstanceWorker {
             .compaction
             .as_ref()
             .is_some_and(|compaction| !compaction.is_finished());
-        let is_busy = is_busy || disk_move::has_work(&self.context, record);
+        let is_busy = is_busy || record.is_restoring() || disk_move::has_work(&self.context, record);
         let is_unpinned = || {
             self.compaction
                 .as_ref()
@@ -860,7 +889,9 @@ impl InstanceWorker {
             let error = shutdown_timed_out(&record.intent);
             (error.code, error.message)
         } else {
-            let error = self.guest_problem(state).map(|error| error.to_api());
+            let error = self
+                .guest_problem(state)
+                .map(|fault| restore::explain(record, &fault));
             let error = error
                 .or_else(|| container::problem(record, state, self.container.as_ref()))
                 .or_else(|| self.settings_warning(state, record))?;
@@ -1290,7 +1321,10 @@ fn mark_exited(record: &mut InstanceRecord) {
     if let Some(launch) = &mut record.launch {
         launch.ended = true;
     }
-    record.runtime = crate::state::db::RuntimeState::default();
+    record.runtime = crate::state::db::RuntimeState {
+        restore: record.runtime.restore.take(),
+        ..Default::default()
+    };
 }
 
 async fn guest_changed(guest: Option<&mut Box<dyn Guest>>) {

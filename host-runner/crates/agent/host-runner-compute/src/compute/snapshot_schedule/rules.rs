@@ -97,7 +97,7 @@ fn must_wait(record: &InstanceRecord, now: Timestamp) -> bool {
     });
     is_leaving
         || is_migrating
-        || record.is_moving_disk()
+        || record.has_reserved_disks()
         || is_rolling_back
         || is_being_read
         || record.status.state == RunState::Creating

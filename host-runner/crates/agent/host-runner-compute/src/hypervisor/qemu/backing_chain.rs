@@ -89,7 +89,7 @@ impl Qmp {
     }
 
     /// Reopens the node `active` on top of the node `backing`. QEMU drains the guest's requests meanwhile.
-    async fn set_backing(&mut self, active: &str, backing: &str) -> Result<(), HypervisorError> {
+    pub(super) async fn set_backing(&mut self, active: &str, backing: &str) -> Result<(), HypervisorError> {
         // An option that is left out would be reset to its default, so repeat those of `blockdev-add`.
         let options = block_nodes::overlay_options(active, Some(backing));
         let version = self.version().await?;

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::io_mode::{AioEngine, IoMode};
-use super::rbd_nodes;
+use super::{rbd_nodes, restore_nodes};
 use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};
 use crate::storage::volume::DiskBackend;
@@ -43,16 +43,27 @@ pub fn disk_nodes(
     mode: IoMode,
     has_device: bool,
 ) -> (Vec<Value>, Option<Value>) {
+    let is_filtered = !has_device || !disk.limit.is_none();
+    let layer = if is_filtered {
+        layer_name(name, 0)
+    } else {
+        name.to_owned()
+    };
+
     let mut node = match &disk.backend {
         DiskBackend::Files(chain) => active_layer_node(chain, fdset, mode).unwrap_or(Value::Null),
+        DiskBackend::Restoring(_) => {
+            let mut node = overlay_node(&layer, fdset, mode);
+            node["backing"] = restore_nodes::export_node_name(name).into();
+            node
+        }
         DiskBackend::Rbd(image) => rbd_nodes::layer_node(image),
     };
-    if has_device && disk.limit.is_none() {
-        node["node-name"] = name.into();
+    node["node-name"] = layer.as_str().into();
+    if !is_filtered {
         return (vec![node], None);
     }
-    let layer = layer_name(name, 0);
-    node["node-name"] = layer.as_str().into();
+
     // 0 means unlimited. QEMU allows a burst of 100 ms by default.
     let limits = json!({
         "bps-total": u64::from(disk.limit.mib_per_second.unwrap_or(0)) << 20,

@@ -43,6 +43,8 @@ pub struct HostOptions {
     pub has_iothread: bool,
     /// The mode of each disk's active layer.
     pub io_modes: Vec<IoMode>,
+    /// The directory of the socket that serves the disks, if any is being restored.
+    pub restore_socket_dir: Option<std::os::fd::RawFd>,
 }
 
 /// Returns the guest's PCI devices. Slots are assigned in this order, which matches the layout of earlier
@@ -106,7 +108,13 @@ pub fn arguments(
     line.option("-object", "rng-builtin,id=rng");
     line.device("rng", "virtio-rng-pci,rng=rng");
     elastic::add_balloon(&mut line, config);
-    drives::add_drives(&mut line, config, host.has_iothread, &host.io_modes);
+    drives::add_drives(
+        &mut line,
+        config,
+        host.has_iothread,
+        &host.io_modes,
+        host.restore_socket_dir,
+    );
     display::add_devices(&mut line, config, host.supports_clipboard);
     hotplug::add_root_ports(&mut line, config);
     host_devices::add_host_devices(&mut line, config);

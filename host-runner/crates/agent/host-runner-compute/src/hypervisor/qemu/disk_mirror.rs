@@ -73,6 +73,9 @@ impl Qmp {
                 self.add_rbd_secret(OPERATION, image).await?;
                 rbd_nodes::layer_node(image)
             }
+            DiskBackend::Restoring(_) => {
+                return Err(command_error(OPERATION, "the target is being restored"));
+            }
             DiskBackend::Files(chain) => {
                 let no_layers = || command_error(OPERATION, "the target has no layers");
                 let (top, backing) = chain.split_first().ok_or_else(no_layers)?;

@@ -1,5 +1,6 @@
 //! QEMU's arguments for the guest's disks, CD drives and their controllers.
 
+use std::os::fd::RawFd;
 use std::path::Path;
 
 use api::{BootDeviceKind, ScsiController};
@@ -11,7 +12,7 @@ use super::drive_ports::{DrivePort, DrivePorts};
 use super::io_mode::IoMode;
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
-use super::rbd_nodes;
+use super::{rbd_nodes, restore_nodes};
 use crate::hypervisor::LaunchConfig;
 use crate::state::device_name::device_name;
 use crate::storage::volume::DiskBackend;
@@ -49,8 +50,15 @@ pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
         .collect()
 }
 
-/// Adds all drives. `io_modes` has the mode of each disk's active layer.
-pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: bool, io_modes: &[IoMode]) {
+/// Adds all drives. `io_modes` has the mode of each disk's active layer, and `restore_socket_dir` the socket for the disks
+/// that are being restored.
+pub fn add_drives(
+    line: &mut CommandLine,
+    config: &LaunchConfig,
+    has_iothread: bool,
+    io_modes: &[IoMode],
+    restore_socket_dir: Option<RawFd>,
+) {
     let (ports, chipset) = (DrivePorts::assign(config), Chipset::requested(&config.requested));
     if has_iothread {
         line.option("-object", format!("iothread,id={IOTHREAD_ID}"));
@@ -67,6 +75,10 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
         if let DiskBackend::Rbd(image) = &disk.backend {
             line.option("-object", rbd_nodes::secret_from_file(image).to_string());
         }
+        let restore_socket_dir = restore_socket_dir.filter(|_| disk.is_restoring());
+        if let Some(dir) = restore_socket_dir {
+            line.option("-blockdev", restore_nodes::export_node(&name, dir).to_string());
+        }
         if let Some(group) = limit {
             line.option("-object", group.to_string());
         }
@@ -79,8 +91,9 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
             continue;
         }
         let drive = format!(
-            "drive={name}{}",
-            boot_property(config, BootDeviceKind::Disk, index)
+            "drive={name}{}{}",
+            boot_property(config, BootDeviceKind::Disk, index),
+            restore_socket_dir.map_or("", |_| restore_nodes::DEVICE_PROPERTIES)
         );
         let bus = bus_properties(port, chipset);
         match port {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 use std::path::Path;
 
 use super::disk_tuning::DiskTuning;
@@ -29,11 +29,23 @@ pub struct ActiveLayers {
     pub descriptors: Vec<OwnedFd>,
     /// The I/O mode of each layer.
     pub modes: Vec<IoMode>,
+    /// The one among `descriptors` through which QEMU reaches the disks that are being restored.
+    pub restore_socket_dir: Option<RawFd>,
 }
 
-/// Opens the active layer of each disk.
-pub fn open_active_layers(disks: &[GuestDisk], tuning: DiskTuning) -> Result<ActiveLayers, FileError> {
+/// Opens the active layer of each disk, and `restore_socket_dir` if a disk needs it.
+pub fn open_active_layers(
+    disks: &[GuestDisk],
+    tuning: DiskTuning,
+    restore_socket_dir: &Path,
+) -> Result<ActiveLayers, FileError> {
     let mut layers = ActiveLayers::default();
+    if disks.iter().any(GuestDisk::is_restoring) {
+        let dir = File::open(restore_socket_dir).map_err(file_error("open", restore_socket_dir))?;
+        layers.restore_socket_dir = Some(dir.as_raw_fd());
+        layers.descriptors.push(dir.into());
+    }
+
     for (fdset, disk) in disks.iter().enumerate() {
         let Some(top) = disk.chain().first() else {
             layers.modes.push(IoMode::default());

@@ -48,6 +48,7 @@ mod probe;
 mod proxmox_state;
 mod qmp;
 mod rbd_nodes;
+mod restore_nodes;
 mod secure_boot;
 mod socket_names;
 mod swtpm_profile;
@@ -210,7 +211,7 @@ impl QemuDriver {
         config: &LaunchConfig,
         tuning: DiskTuning,
     ) -> Result<ActiveLayers, HypervisorError> {
-        let disks = config.disks.clone();
+        let (disks, socket_dir) = (config.disks.clone(), self.files.restore_socket_dir(config.id));
         let timed_out = |_| HypervisorError::TimedOut {
             hypervisor: HypervisorKind::Qemu,
             operation: "open the guest's disks",
@@ -218,7 +219,7 @@ impl QemuDriver {
         };
         let opened = timeout(
             START_TIMEOUT,
-            spawn_blocking_thread(move || fd_sets::open_active_layers(&disks, tuning)),
+            spawn_blocking_thread(move || fd_sets::open_active_layers(&disks, tuning, &socket_dir)),
         )
         .await;
         Ok(opened
@@ -426,6 +427,7 @@ impl Hypervisor for QemuDriver {
             supports_clipboard: capabilities.clipboard,
             has_iothread: tuning.has_iothread,
             io_modes: layers.modes,
+            restore_socket_dir: layers.restore_socket_dir,
         };
         let mut arguments = command_line::arguments(config, &hardware, self.accelerator, run_as, &host);
         arguments.extend(platform.arguments);
@@ -558,6 +560,9 @@ struct QemuGuest {
     /// Whether the QMP socket is missing or has no listener.
     control_socket_lost: bool,
     disk_full: DiskFullTracker,
+    /// Whether a failed disk request has paused the guest.
+    has_failed_request: bool,
+    restore_socket_dir: PathBuf,
     io_errors: IoErrorLog,
     freezer: Freezer,
     pause_marker: PauseMarker,
@@ -588,6 +593,8 @@ impl QemuGuest {
             state_dir: files.state_dir(id),
             control_socket_lost: false,
             disk_full: DiskFullTracker::new(files, id),
+            has_failed_request: false,
+            restore_socket_dir: files.restore_socket_dir(id),
             io_errors: IoErrorLog::default(),
         }
     }
@@ -597,11 +604,7 @@ impl QemuGuest {
         if !self.disk_full.should_resume(Instant::now()) {
             return GuestStatus::Paused;
         }
-        let result = async {
-            let _lock = self.pause_marker.lock().await?;
-            self.power_on().await
-        };
-        let result = result.await;
+        let result = self.retry_disk_requests().await;
         self.disk_full.record_resume(result)
     }
 
@@ -690,7 +693,10 @@ impl Guest for QemuGuest {
         };
         if let Some(event) = self.qmp.as_mut().and_then(Qmp::take_io_error) {
             self.io_errors.record(&event, Instant::now());
-            if let Some(disk) = io_error_log::failed_disk(&event) {
+            // During a restore, a request also fails while the backup's target is away.
+            if let Some(disk) =
+                io_error_log::failed_disk(&event).filter(|_| !self.restore_socket_dir.exists())
+            {
                 crate::hypervisor::io_errors::record(&self.runtime_dir, disk);
             }
         }
@@ -698,8 +704,10 @@ impl Guest for QemuGuest {
         self.control_socket_lost = result
             .as_ref()
             .is_err_and(HypervisorError::is_control_socket_lost);
+        self.has_failed_request = matches!(result, Ok(QemuRunState::DiskFailed));
         match result {
             Ok(QemuRunState::DiskFull) => Some(self.resume_if_space_available().await),
+            Ok(QemuRunState::DiskFailed) => Some(GuestStatus::Paused),
             Ok(QemuRunState::Crashed(reason)) => self.kill_crashed_guest(reason).await,
             Ok(QemuRunState::Healthy(status)) => {
                 self.disk_full.clear();
@@ -738,11 +746,13 @@ impl Guest for QemuGuest {
             (loopback_filter::has_exited(&self.runtime_dir) && !self.process.has_exited())
                 .then_some(HypervisorError::LoopbackFilterExited)
         };
-        self.disk_full
-            .fault()
-            .or_else(control_socket_lost)
-            .or_else(tpm_exited)
-            .or_else(filter_exited)
+        (self
+            .has_failed_request
+            .then_some(HypervisorError::DiskRequestFailed))
+        .or_else(|| self.disk_full.fault())
+        .or_else(control_socket_lost)
+        .or_else(tpm_exited)
+        .or_else(filter_exited)
     }
 
     async fn has_guest_agent(&mut self) -> bool {
@@ -873,6 +883,17 @@ impl Guest for QemuGuest {
             .reopen_backing_chain(&disk, backing, tuning)
             .await;
         self.disconnect_on_timeout(result)
+    }
+
+    async fn detach_restore(&mut self, index: usize, backing: &[DiskFile]) -> Result<(), HypervisorError> {
+        let (disk, tuning) = (device_name("disk", index), self.disk_tuning);
+        let result = self.qmp().await?.detach_export(&disk, backing, tuning).await;
+        self.disconnect_on_timeout(result)
+    }
+
+    async fn retry_disk_requests(&mut self) -> Result<(), HypervisorError> {
+        let _lock = self.pause_marker.lock().await?;
+        self.power_on().await
     }
 
     async fn restore_memory(&mut self, memory: &Path) -> Result<(), HypervisorError> {

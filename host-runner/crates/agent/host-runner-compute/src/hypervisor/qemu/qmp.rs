@@ -40,8 +40,10 @@ const LINE_BYTES_MAX: usize = 1024 * 1024;
 pub enum QemuRunState {
     /// A normal state that needs no recovery.
     Healthy(GuestStatus),
-    /// Paused on `ENOSPC`, the only I/O error that pauses a guest under QEMU's default `werror=enospc`.
+    /// Paused on `ENOSPC`.
     DiskFull,
+    /// Paused on another I/O error, as only a guest that was launched during a restore is.
+    DiskFailed,
     /// The guest can never resume; contains the reason.
     Crashed(&'static str),
 }
@@ -339,6 +341,18 @@ impl Qmp {
         Ok(info.name)
     }
 
+    async fn has_failed_disk(&mut self) -> Result<bool, HypervisorError> {
+        #[derive(Deserialize)]
+        struct BlockInfo {
+            #[serde(rename = "io-status")]
+            io_status: Option<String>,
+        }
+        let drives: Vec<BlockInfo> = self.query("query the disks' state", "query-block").await?;
+        Ok(drives
+            .iter()
+            .any(|drive| drive.io_status.as_deref() == Some("failed")))
+    }
+
     /// Queries the guest's run state.
     pub async fn status(&mut self) -> Result<QemuRunState, HypervisorError> {
         #[derive(Deserialize)]
@@ -351,6 +365,7 @@ impl Qmp {
             "running" | "suspended" => QemuRunState::Healthy(GuestStatus::Running),
             "shutdown" => QemuRunState::Healthy(GuestStatus::PoweredOff),
             "inmigrate" | "finish-migrate" | "postmigrate" => QemuRunState::Healthy(GuestStatus::Migrating),
+            "io-error" if self.has_failed_disk().await? => QemuRunState::DiskFailed,
             "io-error" => QemuRunState::DiskFull,
             "internal-error" => QemuRunState::Crashed("its vCPUs stopped on an internal error"),
             "guest-panicked" => QemuRunState::Crashed("its kernel panicked"),

@@ -27,6 +27,11 @@ const MBR_SIGNATURE: [u8; 2] = [0x55, 0xAA];
 
 /// Returns whether the guest has a first disk and nothing is installed on it. Blocks.
 pub(super) fn is_first_disk_blank(disks: &[GuestDisk]) -> Result<bool, FileError> {
+    // What a restore has yet to bring may be a system or data, which Setup must not overwrite.
+    if disks.iter().any(GuestDisk::is_restoring) {
+        return Ok(false);
+    }
+
     let start = disks.first().map(read_start).transpose()?.flatten();
     Ok(start.is_some_and(|start| is_blank(&start)))
 }

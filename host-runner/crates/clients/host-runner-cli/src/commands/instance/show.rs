@@ -133,6 +133,15 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         let host = agent.name_of(migration.machine);
         row("MIGRATION", format!("to {host}{}", problem.unwrap_or_default()));
     }
+    if let Some(restore) = &instance.restoring {
+        let done = restore.percent.map(|percent| format!(", {percent} %"));
+        let problem = restore
+            .problem
+            .as_ref()
+            .map(|problem| format!(": {}", problem.message));
+        let (done, problem) = (done.unwrap_or_default(), problem.unwrap_or_default());
+        row("RESTORING", format!("from {}{done}{problem}", restore.target));
+    }
     if let Some(failover) = &instance.recovered {
         let (host, at, taken_at) = (agent.name_of(failover.from), failover.at.0, failover.copied_at.0);
         let value = format!("from {host} at {at:.0}, with the replica of {taken_at:.0}");

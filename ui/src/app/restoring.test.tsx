@@ -1,0 +1,46 @@
+// An instance that runs while its data is still being restored.
+
+import { screen, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Preload the on-demand components, so that queries do not time out on a busy computer.
+import './pages/InstancePage';
+import type { Instance } from '../api/generated/contract';
+import { initI18n } from '../i18n';
+import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => initI18n('en'));
+afterEach(() => session.dispose());
+
+async function openInstance(overrides: Partial<Instance>) {
+  const instance = { ...buildInstance({ number: 1, host: 2, name: 'web', mib: 512 }), ...overrides };
+  const pool = { ...buildPool([{ number: 2, name: 'atlas', gib: 8 }], []), instances: [{ machine: fixtureId(2), instance }] };
+  const { user, ...app } = openScene('one', { pool });
+  session = app.session;
+  await user.click(await screen.findByRole('button', { name: /^web, .* · 42% restored/ }));
+  return { user, card: within(await screen.findByRole('region', { name: 'Restoring from vault' })) };
+}
+
+it('shows the progress on the map and the page, and why snapshots wait', async () => {
+  const { user, card } = await openInstance({ restoring: { target: 'vault', percent: 42 } });
+  expect(card.getByRole('progressbar', { name: '42% restored' })).toHaveAttribute('value', '42');
+  expect(card.getByText(/Keep the backup’s target available/)).toBeVisible();
+
+  await user.click(screen.getByRole('tab', { name: 'Snapshots' }));
+  const [take] = await screen.findAllByRole('button', { name: /^Take snapshot/ });
+  expect(take).toHaveAttribute('aria-disabled', 'true');
+});
+
+it('explains a guest that waits for its target once', async () => {
+  const { card } = await openInstance({
+    state: 'paused',
+    failure: { code: 'restore_incomplete', message: 'the guest is paused', log: '', at: '2026-01-31T14:05:00Z' },
+    restoring: { target: 'vault', percent: 42, problem: { code: 'backup_failed', message: 'cannot read the backup: no route', details: {} } },
+  });
+  expect(card.getByText(/The guest is paused, and continues by itself/)).toBeVisible();
+  expect(screen.queryByText('The guest is paused.')).toBeNull();
+});

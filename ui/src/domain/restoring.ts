@@ -1,0 +1,13 @@
+import type { Instance, RestoreStatus } from '../api/generated/contract';
+import { formatPercent } from './format';
+import type { Message } from './message';
+
+export function describeRestoreProgress({ percent }: RestoreStatus, locale: string): Message {
+  return percent === undefined ? { key: 'restoring.opening' } : { key: 'restoring.progress', values: { share: formatPercent(percent / 100, locale) } };
+}
+
+/** Returns why an instance's disks cannot be copied or changed now: a restore or a disk move has them to itself. */
+export function disksReservedReason({ restoring, disk_move: diskMove }: Pick<Instance, 'restoring' | 'disk_move'>): Message | undefined {
+  if (restoring) return { key: 'error.restore_incomplete' };
+  return diskMove && { key: 'disk_move.in_progress' };
+}
