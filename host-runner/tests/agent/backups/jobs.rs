@@ -44,105 +44,6 @@ fn start_time(hours: i64) -> String {
 }
 
 #[tokio::test]
-async fn each_job_backs_up_to_its_own_target() {
-    let host = BackupHost::start().await;
-    let info: HostInfo = host.agent.get("/v1/host").await;
-    assert!(host.wait_for_runs(info.id, 1).await[0].results[0].has_succeeded());
-
-    let (id, other_target) = (Uuid::now_v7(), tempfile::tempdir().unwrap());
-    let mut job = host.overdue_job(id, &start_time(2));
-    job["spec"]["target"]["folder"] = json!(other_target.path());
-    job["spec"]["retention"] = json!({"last": 3, "daily": 0, "weekly": 0, "monthly": 0});
-    host.merge_job(&job).await;
-    assert!(host.wait_for_runs(id, 1).await[0].results[0].has_succeeded());
-
-    // Each repository has a backup and is checked.
-    let folders = |status: &BackupStatus| -> Vec<PathBuf> {
-        let filled = status
-            .repositories
-            .iter()
-            .filter(|own| own.last_backups.contains_key(&host.instance));
-        filled.map(|own| PathBuf::from(&own.target.folder)).collect()
-    };
-    host.wait_for_status("both targets have a backup", |status| {
-        folders(status) == [host.target.path(), other_target.path()]
-    })
-    .await;
-    assert_eq!(host.run_check().await, None);
-    assert_eq!(host.list_backups().await.len(), 2);
-
-    // Two jobs select the instance, so a request has to choose.
-    let back_up = format!("instances/{}", host.instance);
-    for body in [json!({}), json!({"target": {"folder": "/of/no/job"}})] {
-        let response = host.post(&back_up, body).await;
-        response.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
-    }
-
-    let response = host.agent.call(Method::DELETE, "/v1/backups", "").await;
-    let status: BackupStatus = response.expect(StatusCode::OK);
-    assert_eq!(folders(&status), [other_target.path()]);
-    assert_eq!(host.list_backups().await.len(), 1);
-
-    // An instance that no job selects goes to the only target.
-    job["spec"]["selection"] = json!({"instances": [], "groups": ["others"]});
-    job["changed_at"] = json!(jiff::Timestamp::now());
-    host.merge_job(&job).await;
-    let started: api::Task = host.post(&back_up, json!({})).await.expect(StatusCode::ACCEPTED);
-    let ended = eventually("the backup has ended", BOOT_TIMEOUT, async || {
-        let task: api::Task = host.agent.get(&format!("/v1/tasks/{}", started.id)).await;
-        (task.state != api::TaskState::Running).then_some(task)
-    })
-    .await;
-    assert_eq!(ended.state, api::TaskState::Succeeded, "{ended:?}");
-
-    let list: RestorePointList = host.agent.get("/v1/restore-points").await;
-    let points = list
-        .points
-        .iter()
-        .map(|point| (Path::new(&point.target.folder), point.retention));
-    assert_eq!(
-        points.take(2).collect::<Vec<_>>(),
-        [
-            (other_target.path(), RetentionReason::Newest),
-            (other_target.path(), RetentionReason::Retained)
-        ]
-    );
-
-    let path = format!("/v1/backup-jobs/{id}");
-    host.agent
-        .call(Method::DELETE, &path, "")
-        .await
-        .expect::<BackupStatus>(StatusCode::OK);
-    assert_eq!(
-        host.merge_job(&job).await.jobs,
-        Some(Vec::new()),
-        "a stale copy does not resurrect the job"
-    );
-
-    let save = async |job: &Value| {
-        let body = json!({"spec": job["spec"], "recovery_key": job["recovery_key"]}).to_string();
-        host.agent
-            .call(Method::PUT, &format!("/v1/backup-jobs/{}", Uuid::now_v7()), body)
-            .await
-    };
-    job["spec"]["target"]["folder"] = json!(other_target.path().join("missing/backups"));
-    save(&job)
-        .await
-        .expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
-    job["spec"]["schedule"]["start"] = json!("25:00");
-    save(&job)
-        .await
-        .expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
-    assert!(
-        host.agent
-            .get::<BackupJobSet>("/v1/backup-jobs")
-            .await
-            .jobs
-            .is_empty()
-    );
-}
-
-#[tokio::test]
 async fn new_target_of_a_job_is_filled_before_the_next_start_time() {
     let host = BackupHost::start().await;
     let id = Uuid::now_v7();
@@ -181,6 +82,107 @@ async fn manual_run_that_was_requested_under_a_slow_clock_is_made() {
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn each_job_backs_up_to_its_own_target() {
+        let host = BackupHost::start().await;
+        let info: HostInfo = host.agent.get("/v1/host").await;
+        assert!(host.wait_for_runs(info.id, 1).await[0].results[0].has_succeeded());
+
+        let (id, other_target) = (Uuid::now_v7(), tempfile::tempdir().unwrap());
+        let mut job = host.overdue_job(id, &start_time(2));
+        job["spec"]["target"]["folder"] = json!(other_target.path());
+        job["spec"]["retention"] = json!({"last": 3, "daily": 0, "weekly": 0, "monthly": 0});
+        host.merge_job(&job).await;
+        assert!(host.wait_for_runs(id, 1).await[0].results[0].has_succeeded());
+
+        // Each repository has a backup and is checked.
+        let folders = |status: &BackupStatus| -> Vec<PathBuf> {
+            let filled = status
+                .repositories
+                .iter()
+                .filter(|own| own.last_backups.contains_key(&host.instance));
+            filled.map(|own| PathBuf::from(&own.target.folder)).collect()
+        };
+        host.wait_for_status("both targets have a backup", |status| {
+            folders(status) == [host.target.path(), other_target.path()]
+        })
+        .await;
+        assert_eq!(host.run_check().await, None);
+        assert_eq!(host.list_backups().await.len(), 2);
+
+        // Two jobs select the instance, so a request has to choose.
+        let back_up = format!("instances/{}", host.instance);
+        for body in [json!({}), json!({"target": {"folder": "/of/no/job"}})] {
+            let response = host.post(&back_up, body).await;
+            response.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
+        }
+
+        let response = host.agent.call(Method::DELETE, "/v1/backups", "").await;
+        let status: BackupStatus = response.expect(StatusCode::OK);
+        assert_eq!(folders(&status), [other_target.path()]);
+        assert_eq!(host.list_backups().await.len(), 1);
+
+        // An instance that no job selects goes to the only target.
+        job["spec"]["selection"] = json!({"instances": [], "groups": ["others"]});
+        job["changed_at"] = json!(jiff::Timestamp::now());
+        host.merge_job(&job).await;
+        let started: api::Task = host.post(&back_up, json!({})).await.expect(StatusCode::ACCEPTED);
+        let ended = eventually("the backup has ended", BOOT_TIMEOUT, async || {
+            let task: api::Task = host.agent.get(&format!("/v1/tasks/{}", started.id)).await;
+            (task.state != api::TaskState::Running).then_some(task)
+        })
+        .await;
+        assert_eq!(ended.state, api::TaskState::Succeeded, "{ended:?}");
+
+        let list: RestorePointList = host.agent.get("/v1/restore-points").await;
+        let points = list
+            .points
+            .iter()
+            .map(|point| (Path::new(&point.target.folder), point.retention));
+        assert_eq!(
+            points.take(2).collect::<Vec<_>>(),
+            [
+                (other_target.path(), RetentionReason::Newest),
+                (other_target.path(), RetentionReason::Retained)
+            ]
+        );
+
+        let path = format!("/v1/backup-jobs/{id}");
+        host.agent
+            .call(Method::DELETE, &path, "")
+            .await
+            .expect::<BackupStatus>(StatusCode::OK);
+        assert_eq!(
+            host.merge_job(&job).await.jobs,
+            Some(Vec::new()),
+            "a stale copy does not resurrect the job"
+        );
+
+        let save = async |job: &Value| {
+            let body = json!({"spec": job["spec"], "recovery_key": job["recovery_key"]}).to_string();
+            host.agent
+                .call(Method::PUT, &format!("/v1/backup-jobs/{}", Uuid::now_v7()), body)
+                .await
+        };
+        // A host tests a new target only if the job selects one of its instances.
+        job["spec"]["selection"] = Value::Null;
+        job["spec"]["target"]["folder"] = json!(other_target.path().join("missing/backups"));
+        save(&job)
+            .await
+            .expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
+        job["spec"]["schedule"]["start"] = json!("25:00");
+        save(&job)
+            .await
+            .expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
+        assert!(
+            host.agent
+                .get::<BackupJobSet>("/v1/backup-jobs")
+                .await
+                .jobs
+                .is_empty()
+        );
+    }
 
     #[tokio::test]
     async fn new_target_of_a_job_moves_no_other_job_and_its_backup_restores() {
