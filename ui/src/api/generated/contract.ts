@@ -778,6 +778,14 @@ machine?: string,
  */
 every_hours: number, 
 /**
+ * Number of latest backups that are retained. Absent means 0.
+ */
+last?: number, 
+/**
+ * Number of hours for which the last backup is retained. Absent means 0.
+ */
+hourly?: number, 
+/**
  * Number of days for which the last backup is retained.
  */
 daily: number, 
@@ -955,8 +963,7 @@ schedule: Schedule,
 /**
  * ID of the only host that runs the job. Absent means that the job follows its instances to every host.
  *
- * A host has at most one such job, and uses its target in preference to those of other jobs. The job is created on
- * that host, and this member cannot be changed.
+ * A host has at most one such job. The job is created on that host, and this member cannot be changed.
  */
 host?: string, 
 /**
@@ -968,7 +975,7 @@ selection?: BackupSelection,
  */
 retention: BackupRetention, 
 /**
- * Where the backups are written. Jobs without a `host` that have the same target change it together.
+ * Where the backups are written.
  */
 target: BackupDestination, 
 /**
@@ -1095,7 +1102,7 @@ proven_at: Timestamp | null,
 back_after_s: number | null, gap: BackupGap | null, };
 
 /**
- * Retention policy: the number of days, weeks and months for which the last backup is retained.
+ * Retention policy. A backup is retained if any of the counts includes it.
  */
 export type BackupRetention = { 
 /**
@@ -1107,15 +1114,15 @@ last?: number,
  */
 hourly?: number, 
 /**
- * Number of days.
+ * Number of days for which the last backup is retained.
  */
 daily: number, 
 /**
- * Number of weeks.
+ * Number of weeks for which the last backup is retained.
  */
 weekly: number, 
 /**
- * Number of months.
+ * Number of months for which the last backup is retained.
  */
 monthly: number, };
 
@@ -1250,7 +1257,7 @@ target_locks?: Array<TargetLockStatus>,
  */
 repositories?: Array<RepositoryStatus>, 
 /**
- * Where the host writes its backups. Absent if it has no target.
+ * The target of the first of `repositories`. Absent if the host has none.
  */
 target?: BackupDestination, 
 /**
@@ -1270,12 +1277,11 @@ problem?: ApiError,
  */
 failed?: Array<FailedRestore>, 
 /**
- * Error that prevents pruning old backups.
+ * Error that prevents pruning old backups in one of `repositories`.
  */
 untidy?: ApiError, 
 /**
- * Whether the target directory shares a file system with the host's default storage pool, so that one
- * disk failure would lose both.
+ * Whether one of `repositories` shares a disk with the host's instances.
  */
 is_on_own_disk?: boolean, 
 /**
@@ -1287,7 +1293,7 @@ on_earlier_target?: Array<string>,
  */
 needs_earlier_key?: boolean, 
 /**
- * The state of the repository's integrity checks; absent if backups are disabled.
+ * The integrity checks of all `repositories`, combined; absent if there is none.
  */
 check?: RepositoryCheck, 
 /**
@@ -4617,7 +4623,8 @@ recovered?: FailoverRecord,
  */
 restored?: Restoration, 
 /**
- * Present while its data is still being restored from a backup.
+ * Present while its data is still being restored from a backup. The instance can run, but depends on the backup's
+ * target. Snapshots, clones, exports, backups, replication, migrations and disk moves wait for the end.
  */
 restoring?: RestoreStatus, 
 /**
@@ -6281,13 +6288,13 @@ id: string,
 name: string, };
 
 /**
- * A project, and a name for its instance.
- */
-/**
  * A kind of object whose names are unique in the pool.
  */
 export type NamedObject = "instance" | "user" | "service" | "backup_job" | "backup_target" | "unknown";
 
+/**
+ * A project, and a name for its instance.
+ */
 export type NamedProject = { name: string, project: AppProject, };
 
 /**
@@ -7221,7 +7228,7 @@ removed_host?: string,
  */
 successor?: string, 
 /**
- * The new targets of backup jobs, by job ID. The jobs that share a target change together.
+ * The new targets of backup jobs, by job ID.
  */
 job_targets?: { [key in string]: BackupDestination }, 
 /**
@@ -8929,11 +8936,6 @@ problem?: ApiError,
 damage?: RepositoryDamage, };
 
 /**
- * A host's repository at one target.
- */
-export type RepositoryStatus = { target: BackupDestination, is_on_own_disk: boolean, check: RepositoryCheck, prune_problem?: ApiError, last_backups: { [key in string]: string }, };
-
-/**
  * Damage that a check found in a backup repository.
  */
 export type RepositoryDamage = { 
@@ -8953,6 +8955,31 @@ is_repaired: boolean,
  * The backups that cannot be restored. `POST /v1/backups/find` omits them.
  */
 damaged_backups: Array<BackupInfo>, };
+
+/**
+ * A host's repository at one target.
+ */
+export type RepositoryStatus = { 
+/**
+ * Where it is.
+ */
+target: BackupDestination, 
+/**
+ * Whether it shares a disk with the host's instances, so that one disk failure would lose both.
+ */
+is_on_own_disk: boolean, 
+/**
+ * The state of its integrity checks.
+ */
+check: RepositoryCheck, 
+/**
+ * Error that prevents pruning its old backups.
+ */
+prune_problem?: ApiError, 
+/**
+ * Point in time of the last backup at this target of each of the host's instances, by instance ID.
+ */
+last_backups: { [key in string]: Timestamp }, };
 
 /**
  * A placement that fits, but would leave the pool unable to recover from a host failure that it tolerates
@@ -8976,8 +9003,6 @@ stranded: number, };
  * When a container's process is started again after it has exited. Otherwise the instance stops.
  */
 export type RestartPolicy = "always" | "on_failure" | "never" | "unknown";
-
-export type RestoreStatus = { target: string, percent?: number, problem?: ApiError, };
 
 /**
  * A rollback or a restore, which gave an instance the data of an earlier time.
@@ -9135,6 +9160,23 @@ hosts: Array<string>, };
  * What is known about an instance, which decides whether a restore selects it by default.
  */
 export type RestoreStanding = "existing" | "lost" | "unrecorded" | "superseded" | "deleted" | "other_pool" | "present" | "unknown";
+
+/**
+ * The restore of an instance that already exists, and may run, while its data arrives.
+ */
+export type RestoreStatus = { 
+/**
+ * The name of the backup's target. Empty for a moment after the agent has started.
+ */
+target: string, 
+/**
+ * Progress from 0 to 100. Absent until the backup is open.
+ */
+percent?: number, 
+/**
+ * Why no data arrives. The agent keeps trying, and pauses the guest while that needs some.
+ */
+problem?: ApiError, };
 
 /**
  * An instance to restore from a host's recycle bin.
