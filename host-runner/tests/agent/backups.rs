@@ -320,7 +320,13 @@ mod long {
         let damaged = host.list_backups().await;
         host.agent.delete(host.instance).await;
         host.agent.wait_until_deleted(host.instance).await;
-        corrupt(&host.largest_pack());
+
+        // A restore does not read the image, which this host has, so the damage has to reach the guest's 2 MiB.
+        for pack in host.repository_files("data") {
+            for offset in (0..pack.metadata().unwrap().len()).step_by(256 << 10).skip(1) {
+                overwrite(&pack, offset, &[0; 16]);
+            }
+        }
 
         let error = host.restore("restored", None).await.unwrap_err();
         assert!(error.message.contains("repository is damaged"), "{error:?}");

@@ -192,7 +192,7 @@ async fn backup_restores_every_byte(fixture: &Fixture) {
 
     let copy = eventually("the backup is restored", BOOT_TIMEOUT, async || {
         let mut found: Vec<Instance> = agent.get("/v1/instances?name=copy").await;
-        found.pop()
+        found.pop().filter(|copy| copy.restoring.is_none())
     })
     .await;
     assert_disk(&read_guest_disk(agent, copy.id), &db_disk());

@@ -162,7 +162,8 @@ pub(super) mod tests {
                     let command: Value = serde_json::from_str(&line).unwrap();
                     let command = command["execute"].as_str().unwrap();
                     polls += u32::from(command == "query-jobs");
-                    if !matches!(command, "qmp_capabilities" | "query-version" | "query-status") {
+                    let is_about_state = matches!(command, "query-status" | "query-block");
+                    if !is_about_state && !matches!(command, "qmp_capabilities" | "query-version") {
                         commands.push(format!("{command}{}", if marker.is_held() { "*" } else { "" }));
                     }
                     let response = format!("{}\n", self.respond(command, polls));
@@ -186,6 +187,7 @@ pub(super) mod tests {
                 _ if command == self.refused => return json!({ "error": { "desc": "refused" } }),
                 "query-version" => json!({ "qemu": { "major": major, "minor": minor, "micro": micro } }),
                 "query-status" => json!({ "status": self.status }),
+                "query-block" => json!([{ "io-status": "nospace" }]),
                 "query-jobs" => json!([{ "id": "job", "status": "running", "total-progress": total }]),
                 _ => json!({}),
             };

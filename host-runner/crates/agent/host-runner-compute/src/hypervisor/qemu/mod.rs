@@ -1053,6 +1053,7 @@ mod tests {
                 "query-status" => {
                     serde_json::json!({"return": {"running": false, "singlestep": false, "status": state}})
                 }
+                "query-block" => serde_json::json!({"return": [{"io-status": "nospace"}]}),
                 "query-uuid" => serde_json::json!({"return": {"UUID": id}}),
                 _ => serde_json::json!({"return": {}}),
             };
