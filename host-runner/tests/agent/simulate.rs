@@ -173,6 +173,8 @@ fn scenario_report_is_determined_by_the_seed() {
     scenario["duration_s"] = 7200.into();
     let example = dir.path().join("morning.json");
     std::fs::write(&example, scenario.to_string()).unwrap();
+    let trace = example_scenario().with_extension("csv");
+    std::fs::copy(trace, dir.path().join("day.csv")).unwrap();
 
     let files = |report_dir: &str, seed: &str| {
         let report_dir = dir.path().join(report_dir);

@@ -44,3 +44,16 @@ it('explains a guest that waits for its target once', async () => {
   expect(card.getByText(/The guest is paused, and continues by itself/)).toBeVisible();
   expect(screen.queryByText('The guest is paused.')).toBeNull();
 });
+
+it.each([
+  { restoring: { restoring: { target: 'vault', percent: 42 } }, offers: 0 },
+  { restoring: {}, offers: 1 },
+])('offers to delete the replaced instance only once the restore has ended ($offers)', async ({ restoring, offers }) => {
+  const restored = { ...buildInstance({ number: 1, host: 2, name: 'web', mib: 512 }), ...restoring };
+  const replaced: Instance = { ...buildInstance({ number: 2, host: 2, name: 'web-before', mib: 512 }), state: 'stopped', left_of: 'web' };
+  const instances = [restored, replaced].map((instance) => ({ machine: fixtureId(2), instance }));
+  ({ session } = openScene('one', { pool: { ...buildPool([{ number: 2, name: 'atlas', gib: 8 }], []), instances } }));
+
+  await screen.findByRole('button', { name: /^web, / });
+  expect(screen.queryAllByRole('button', { name: 'Delete orphaned instance…' })).toHaveLength(offers);
+});

@@ -356,7 +356,7 @@ function withoutToldProblems(host: PoolHost, incidents: readonly Incident[]): Po
 }
 
 /** The problems of an instance that are alerts. A failed instance has an alert of its own. */
-const INSTANCE_ALERTS: readonly ProblemKind[] = ['shutdown_overdue', 'power_cut'];
+const INSTANCE_ALERTS: readonly ProblemKind[] = ['restore_stalled', 'shutdown_overdue', 'power_cut'];
 
 function hostProblemAlerts(pool: Pool, host: PoolHost, i18n: I18n): Alert[] {
   // A storage's state arrives with the usage figures, up to a minute before the health report names it.

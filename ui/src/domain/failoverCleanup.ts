@@ -4,6 +4,7 @@ import type { PlanExecution, PoolHost } from '../api/generated/contract';
 import type { Message } from './message';
 import { findPendingMigrations } from './planExecution';
 import { NO_INSTANCES, type Pool } from './pool';
+import { isReplacementRestoring } from './restoring';
 
 /** After this long on its new host, an instance no longer counts as displaced. */
 const DISPLACED_MAX_AGE_MS = 24 * 3_600_000;
@@ -17,7 +18,7 @@ export interface FailoverCleanup {
   readonly displaced: readonly string[];
   /** The plan that is currently migrating displaced instances back. */
   readonly plan: PlanExecution | undefined;
-  /** Ids of the orphaned instances on this host. */
+  /** Ids of the orphaned instances on this host that are no longer needed. */
   readonly orphans: readonly string[];
 }
 
@@ -31,7 +32,9 @@ export function findFailoverCleanups(pool: Pool, nowMs: number): readonly Failov
     const failedOver = recentlyRecovered.filter((instance) => instance.recovered?.from === host.host?.id && !instances.includes(instance)).map(({ id }) => id);
     const displaced = failedOver.filter((id) => !pending.has(id));
     const plan = failedOver.map((id) => pending.get(id)).find((migration) => migration?.plan && migration.to === host.host?.id)?.plan;
-    const orphans = instances.filter(({ left_of: leftOf, state }) => leftOf !== undefined && state !== 'deleting').map(({ id }) => id);
+    const orphans = instances
+      .filter((instance) => instance.left_of !== undefined && instance.state !== 'deleting' && !isReplacementRestoring(pool, instance))
+      .map(({ id }) => id);
     return plan || displaced.length + orphans.length > 0 ? [{ host, hasReturned: failedOver.length > 0, displaced, plan, orphans }] : [];
   });
 }

@@ -318,6 +318,7 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
       };
     case 'names_unavailable':
       return createProblem(kind, { key: 'problem.names_unavailable' }, { key: 'problem.names_unavailable.line', values: { why: problem.reason } });
+    case 'restore_stalled':
     case 'shutdown_overdue':
     case 'power_cut':
     case 'app_failing':
@@ -377,6 +378,7 @@ export function isResolved({ kind, instance: id }: HostProblem, instances: reado
   if (!instance) return true;
 
   if (kind === 'instance_failed') return instance.state !== 'failed';
+  if (kind === 'restore_stalled') return instance.restoring?.problem === undefined;
   return kind === 'shutdown_overdue' && instance.failure?.code !== 'shutdown_timed_out';
 }
 

@@ -130,6 +130,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   cluster_network_down: 'troubleshooting.html#a-cluster-peer-is-unreachable',
 
   instance_failed: 'troubleshooting.html#instances',
+  restore_stalled: 'restore.html#while-the-data-arrives',
   shutdown_overdue: 'instances.html#if-a-guest-does-not-shut-down',
   power_cut: 'updates.html#change-the-shutdown-timeout',
   names_unavailable: 'networking.html#when-a-name-does-not-answer',

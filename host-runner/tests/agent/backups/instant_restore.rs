@@ -214,6 +214,9 @@ mod long {
         scene.host.agent.sigkill();
         scene.host.agent.launch().await;
 
+        let is_stalled = |problem: &Problem| matches!(problem, Problem::RestoreStalled { .. });
+        scene.host.wait_for_problem(is_stalled).await;
+
         // The data is still missing, so this part of a cluster can come only from the new agent's server.
         let mut console = Console::open(&scene.host.agent, id).await;
         console.send_input("\n").await;

@@ -11,6 +11,7 @@ import { totalDiskMib } from '../../domain/limits';
 import type { Message } from '../../domain/message';
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
+import { isReplacementRestoring } from '../../domain/restoring';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -200,13 +201,20 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
     ([id, { plan, isQueued }]) => isQueued && affectedPlans.has(plan) && !migrating.some(({ instance }) => instance.id === id),
   );
   const statefulMembers = action === 'delete' ? eligible.filter(({ instance }) => instance.spec.placement?.keeps_data === true) : [];
-  const areOrphans = action === 'delete' && eligible.every(({ instance }) => instance.left_of !== undefined && instance.state === 'stopped');
+  const neededOrphans = action === 'delete' ? eligible.filter(({ instance }) => isReplacementRestoring(pool, instance)) : [];
+  const areOrphans =
+    action === 'delete' && neededOrphans.length === 0 && eligible.every(({ instance }) => instance.left_of !== undefined && instance.state === 'stopped');
   return (
     <>
       {eligible.length > unrecoverable.length && (
         <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>
       )}
       {eligible.length > 1 && <p className={styles.names}>{listNames(eligible)}</p>}
+      {neededOrphans.map(({ instance }) => (
+        <Notice key={instance.id} tone="warn">
+          {i18n.t('restoring.keep_orphan', { name: instance.left_of ?? '' })}
+        </Notice>
+      ))}
       {unrecoverable.length > 0 && <Notice tone="no">{i18n.t('practice.delete', { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
       {migrating.length > 0 && (
         <Notice tone="warn">

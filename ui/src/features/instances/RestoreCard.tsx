@@ -1,5 +1,4 @@
 import type { Instance } from '../../api/generated/contract';
-import { describeError } from '../../domain/errors';
 import { describeRestoreProgress } from '../../domain/restoring';
 import { useI18n } from '../../i18n/useI18n';
 import { Card } from '../../primitives/Page';
@@ -11,14 +10,12 @@ export function RestoreCard({ instance: { restoring, state } }: { instance: Inst
   if (!restoring) return null;
 
   const { target, percent, problem } = restoring;
-  const cause = problem && describeError(problem, i18n).cause;
-  const consequence = i18n.t(state === 'paused' ? 'restoring.stalled.paused' : 'restoring.stalled');
   return (
     <Card title={target === '' ? i18n.t('restoring.title') : i18n.t('restoring.title.target', { target })} padded>
       <Progress
         text={i18n.format(describeRestoreProgress(restoring, i18n.locale))}
         percent={percent ?? null}
-        error={cause && `${cause} ${consequence}`}
+        error={problem && i18n.t(state === 'paused' ? 'restoring.stalled.paused' : 'restoring.stalled')}
         details={problem && { title: i18n.t('details.technical'), text: problem.message }}
       />
       <p>{i18n.t('restoring.depends')}</p>

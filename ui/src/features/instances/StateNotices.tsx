@@ -4,6 +4,7 @@ import { createHostNamer } from '../../domain/displayNames';
 import { toSentence } from '../../domain/errors';
 import { formatDuration } from '../../domain/format';
 import { phaseOf } from '../../domain/lifecycle';
+import { isReplacementRestoring } from '../../domain/restoring';
 import { unavailableStorageFor } from '../../domain/storagePools';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -83,7 +84,10 @@ function AppFaultNotice({ instance: { app } }: { instance: Instance }) {
 function OrphanCard({ host, instance }: InstanceProps) {
   const session = useSession();
   const i18n = useI18n();
+  const isNeeded = session.pool((state) => isReplacementRestoring(state.pool, instance));
   if (instance.left_of === undefined) return null;
+  if (isNeeded) return <Notice tone="warn">{i18n.t('restoring.keep_orphan', { name: instance.left_of })}</Notice>;
+
   const blocker = actionDisabledReason('delete', instance, host.link);
   return (
     <Card title={i18n.t('ha.orphan.title', { name: instance.left_of })} padded>

@@ -7,6 +7,7 @@ import type { Instance } from '../../api/generated/contract';
 import { INSTANCE_ACTIONS, actionDisabledReason } from '../../domain/actions';
 import { openAppDisabledReason } from '../../domain/apps';
 import { reservedMib } from '../../domain/elastic';
+import { formatPercent } from '../../domain/format';
 import { holdsMemory, isTransitional, cpuLoadLevel, displayPhaseOf, phaseOf } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
 import { isMigrating } from '../../domain/migration';
@@ -220,6 +221,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const description = i18n.t('map.block', { name: formatNameWithNote(instance.spec), phase: i18n.t(`phase.${shownPhase}`), memory, host: hostName });
   const [reserved, used] = [reservedMib(instance), instance.usage?.guest_memory_mib];
   const restoring = instance.restoring && i18n.format(describeRestoreProgress(instance.restoring, i18n.locale));
+  const restoredPercent = instance.restoring?.percent;
   const ariaLabel = [
     load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description,
     restoring,
@@ -274,6 +276,9 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
           </b>
           {fitsSecondLine && <small>{restoring ?? i18n.t(`phase.${shownPhase}`)}</small>}
         </span>
+      )}
+      {restoredPercent !== undefined && fitsLabel && !fitsSecondLine && (
+        <small className={styles.restored}>{formatPercent(restoredPercent / 100, i18n.locale)}</small>
       )}
       {used !== undefined && fitsLabel && (
         <i className={styles.used} data-borrowing={used > reserved} style={{ scale: `${String(Math.min(1, used / reserved))} 1` }} />

@@ -54,6 +54,8 @@ export const health = {
   'problem.restart_pending.line': 'An update takes effect after a reboot. Instances are shut down first and restart automatically.',
   'problem.instance_failed': '{{name}} has failed',
   'problem.instance_failed.line': 'Open the instance to see the cause.',
+  'problem.restore_stalled': 'The restore of {{name}} is stalled',
+  'problem.restore_stalled.line': 'Its backup cannot be read, so the guest is paused when it needs data. Check the backup’s target.',
   'problem.shutdown_overdue': '{{name}} did not shut down',
   'problem.shutdown_overdue.line': 'Its guest is still on. Open the instance to power it off, or to keep it running.',
   'problem.power_cut': '{{name}} lost its power',

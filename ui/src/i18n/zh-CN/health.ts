@@ -49,6 +49,8 @@ export const health: InWords<typeof english> = {
   'problem.restart_pending.line': '有更新需在重启后生效。实例将先关机，之后自动启动。',
   'problem.instance_failed': '{{name}} 发生故障',
   'problem.instance_failed.line': '请打开该实例查看原因。',
+  'problem.restore_stalled': '{{name}} 的还原已停滞',
+  'problem.restore_stalled.line': '无法读取其备份，客户机需要数据时会被暂停。请检查备份目标。',
   'problem.shutdown_overdue': '{{name}} 未能关机',
   'problem.shutdown_overdue.line': '客户机仍在运行。请打开该实例，将其断电或让其继续运行。',
   'problem.power_cut': '{{name}} 曾被断电',

@@ -69,7 +69,7 @@ export const tasks: InWords<typeof english> = {
   'task.kind.snapshot': '为 {{name}} 创建定时快照',
   'task.kind.backup': '备份 {{name}}',
   'task.kind.backup_browse': '打开 {{name}} 的备份',
-  'task.kind.restore': '恢复 {{name}}',
+  'task.kind.restore': '还原 {{name}}',
   'task.kind.vm_import': '导入 {{name}}',
   'task.kind.vm_export': '导出 {{name}}',
   'task.kind.instance_edit': '修改并重启 {{name}}',

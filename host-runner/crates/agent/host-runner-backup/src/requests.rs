@@ -111,7 +111,10 @@ impl BackupManager {
 
         BackupError::InvalidField {
             field: "target",
-            rule: format!("must be chosen from those of the jobs: {}", names.join(", ")),
+            rule: format!(
+                "must be chosen, as with `--to`, from those of the jobs: {}",
+                names.join(", ")
+            ),
         }
     }
 

@@ -13,13 +13,14 @@ use uuid::Uuid;
 use super::BackupError;
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage};
 use super::proxy::RemoteRepository;
-use super::reading::HOLD_TAG;
 use super::remote::{GatewayMode, LockedFolder, RemoteFolder};
 use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::sequence;
 use super::target::RepositoryOwner;
 use crate::sys::clock::now;
 
+/// The tag of a hold, and its host name. restic would take one under the host's own name as the next backup's parent.
+pub const HOLD_TAG: &str = "millpond-restore";
 const PROGRAM: &str = "restic";
 /// The version in which `rebuild-index` became `repair index`.
 const REPAIR_INDEX_SINCE: (u32, u32) = (0, 16);
@@ -520,7 +521,7 @@ impl ResticRepository {
             .collect())
     }
 
-    /// Lists the IDs and times of the [holds](crate::reading::BlobReader::hold).
+    /// Lists the IDs and times of the snapshots that hold the data of restores.
     pub async fn holds(&self) -> Result<Vec<(String, Timestamp)>, BackupError> {
         let arguments = ["snapshots", "--json", "--no-lock", "--tag", HOLD_TAG];
         let holds: Option<Vec<ResticSnapshot>> = self.run_json(&arguments).await?;

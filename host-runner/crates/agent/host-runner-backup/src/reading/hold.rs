@@ -11,9 +11,8 @@ use rustic_core::{FileType, StringList, WriteBackend as _};
 use super::BlobReader;
 use super::backend::from_rustic;
 use crate::BackupError;
+use crate::restic::HOLD_TAG;
 
-/// The tag of a hold, and its host name. restic would take one under the host's own name as the next backup's parent.
-pub const HOLD_TAG: &str = "millpond-restore";
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Outlasts the recycle bin, in which a restore rests, and the repair of a failed host.
 const LIFETIME_MS: i64 = 30 * DAY_MS;

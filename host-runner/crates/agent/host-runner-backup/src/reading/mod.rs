@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 
 pub use self::blobs::BlobReader;
 pub use self::file::{BackupFile, Blob};
-pub use self::hold::{HOLD_TAG, has_hold_expired, is_hold_due};
+pub use self::hold::{has_hold_expired, is_hold_due};
 
 use self::backend::from_rustic;
 use self::blobs::IndexedRepository;

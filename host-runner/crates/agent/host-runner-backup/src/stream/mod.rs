@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::{BackupProgress, TaskKind};
+use api::{BackupProgress, Problem, TaskKind};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -129,6 +129,23 @@ impl BackupManager {
             })
         };
         self.instances.registry.read(oldest).await
+    }
+
+    /// Returns a problem for each stream that gets no data.
+    pub async fn stalled_restores(&self) -> Vec<Problem> {
+        let list = |records: &InstanceRecords| -> Vec<Problem> {
+            let stalled = records.values().filter(|record| {
+                record
+                    .restore_status()
+                    .is_some_and(|status| status.problem.is_some())
+            });
+            let problems = stalled.map(|record| Problem::RestoreStalled {
+                id: record.id,
+                name: record.spec.name.clone(),
+            });
+            problems.collect()
+        };
+        self.instances.registry.read(list).await
     }
 
     fn source_name(&self, target: &BackupTarget) -> String {

@@ -206,6 +206,7 @@ fn summary(problem: &Problem) -> String {
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
+        Problem::RestoreStalled { name, .. } => format!("the restore of {} is stalled", sanitize(name)),
         Problem::ShutdownOverdue { name, .. } => format!("instance {} did not shut down", sanitize(name)),
         Problem::PowerCut { name, .. } => format!("instance {} lost its power", sanitize(name)),
         Problem::NamesUnavailable { .. } => "this host cannot serve the pool's names".to_owned(),
@@ -316,6 +317,7 @@ fn details(problem: &Problem) -> String {
             "The host is shutting down. Its instances start again when it boots.".to_owned()
         }
         Problem::InstanceFailed { .. } => "Millpond shows the cause.".to_owned(),
+        Problem::RestoreStalled { .. } => "Its backup cannot be read, so the guest is paused when it needs data. Check the backup's target.".to_owned(),
         Problem::ShutdownOverdue { .. } => "Its guest is still on. Shut it down from inside, or power it off.".to_owned(),
         Problem::PowerCut { .. } => "Its guest was still on when the host went down, so unsaved data may be missing.".to_owned(),
         Problem::NamesUnavailable { reason } => format!("Cause: {}.", sanitize(reason)),

@@ -23,6 +23,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
             is_tampered: true, ..
         }
         | Problem::BackupSettingsUnreadable { .. }
+        | Problem::RestoreStalled { .. }
         | Problem::RestoreTestFailed { .. }
         | Problem::LedgerDamaged { .. }
         | Problem::MachineSilent { .. }

@@ -165,6 +165,13 @@ pub enum Problem {
         /// Instance name.
         name: String,
     },
+    /// An instance's restore gets no data from its backup. The guest is paused when it needs some.
+    RestoreStalled {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+    },
     /// A guest has missed its shutdown deadline, and is still on.
     ShutdownOverdue {
         /// Instance ID.
@@ -447,6 +454,7 @@ impl Problem {
                 id, was_rolled_back, ..
             } => format!("{id} {was_rolled_back}"),
             Self::InstanceFailed { id, .. }
+            | Self::RestoreStalled { id, .. }
             | Self::ShutdownOverdue { id, .. }
             | Self::PowerCut { id, .. }
             | Self::AppFailing { id, .. }

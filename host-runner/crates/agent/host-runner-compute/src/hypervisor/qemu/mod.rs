@@ -48,6 +48,7 @@ mod probe;
 mod proxmox_state;
 mod qmp;
 mod rbd_nodes;
+mod restore_detach;
 mod restore_nodes;
 mod secure_boot;
 mod socket_names;

@@ -11,19 +11,12 @@ use std::os::fd::RawFd;
 
 use serde_json::{Value, json};
 
-use super::block_nodes;
-use super::disk_commands::require_node;
-use super::disk_tuning::DiskTuning;
-use super::qmp::Qmp;
-use crate::hypervisor::HypervisorError;
-use crate::storage::disks::DiskFile;
 use crate::storage::nbd::SOCKET_NAME;
 
 /// A write reads from the export too, if it covers only a part of a cluster. QEMU cannot change these later.
 pub const DEVICE_PROPERTIES: &str = ",rerror=stop,werror=stop";
 /// How long requests wait for an agent that restarts, before they fail. Meanwhile they can block the monitor.
 const RECONNECT_DELAY_S: u32 = 5;
-const OPERATION: &str = "switch a restored disk to its files";
 
 pub fn export_node_name(disk: &str) -> String {
     format!("{disk}.restore")
@@ -37,31 +30,4 @@ pub fn export_node(disk: &str, socket_dir: RawFd) -> Value {
         "server": { "type": "unix", "path": format!("/proc/self/fd/{socket_dir}/{SOCKET_NAME}") },
         "reconnect-delay": RECONNECT_DELAY_S,
     })
-}
-
-impl Qmp {
-    /// Replaces the disk's export, if it has one, with `backing`. Continues where an interrupted call has stopped.
-    pub async fn detach_export(
-        &mut self,
-        disk: &str,
-        backing: &[DiskFile],
-        tuning: DiskTuning,
-    ) -> Result<(), HypervisorError> {
-        let nodes = self.query_block_nodes(OPERATION).await?;
-        let exists = |name: &str| nodes.iter().any(|node| node.name == name);
-        let export = export_node_name(disk);
-        if !exists(&export) {
-            return Ok(());
-        }
-
-        let (active, _) = require_node(OPERATION, disk, block_nodes::active_layer(&nodes, disk))?;
-        let files = block_nodes::backing_name(&active.name);
-        if !exists(&files) {
-            self.add_backing_chain(&files, backing, tuning).await?;
-        }
-        self.set_backing(&active.name, &files).await?;
-
-        self.execute(OPERATION, "blockdev-del", json!({ "node-name": export }))
-            .await
-    }
 }

@@ -357,6 +357,7 @@ impl HealthMonitor {
             return Vec::new();
         };
         [
+            backups.stalled_restores().await,
             Box::pin(crate::protection::coverage_problems(replication, backups)).await,
             backups.problems(),
             backups.restore_test_problems(),
