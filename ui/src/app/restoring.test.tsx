@@ -1,11 +1,12 @@
 // An instance that runs while its data is still being restored.
 
-import { screen, within } from '@testing-library/react';
+import { act, screen, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Preload the on-demand components, so that queries do not time out on a busy computer.
 import './pages/InstancePage';
 import type { Instance } from '../api/generated/contract';
+import { findFailoverCleanups } from '../domain/failoverCleanup';
 import { initI18n } from '../i18n';
 import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -17,7 +18,8 @@ beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());
 
 async function openInstance(overrides: Partial<Instance>) {
-  const instance = { ...buildInstance({ number: 1, host: 2, name: 'web', mib: 512 }), ...overrides };
+  const built = buildInstance({ number: 1, host: 2, name: 'web', mib: 512 });
+  const instance: Instance = { ...built, spec: { ...built.spec, disks: [{ size_mib: 1024 }] }, ...overrides };
   const pool = { ...buildPool([{ number: 2, name: 'atlas', gib: 8 }], []), instances: [{ machine: fixtureId(2), instance }] };
   const { user, ...app } = openScene('one', { pool });
   session = app.session;
@@ -45,15 +47,18 @@ it('explains a guest that waits for its target once', async () => {
   expect(screen.queryByText('The guest is paused.')).toBeNull();
 });
 
-it.each([
-  { restoring: { restoring: { target: 'vault', percent: 42 } }, offers: 0 },
-  { restoring: {}, offers: 1 },
-])('offers to delete the replaced instance only once the restore has ended ($offers)', async ({ restoring, offers }) => {
-  const restored = { ...buildInstance({ number: 1, host: 2, name: 'web', mib: 512 }), ...restoring };
-  const replaced: Instance = { ...buildInstance({ number: 2, host: 2, name: 'web-before', mib: 512 }), state: 'stopped', left_of: 'web' };
-  const instances = [restored, replaced].map((instance) => ({ machine: fixtureId(2), instance }));
+it('advises keeping the replaced instance until the restore has ended', async () => {
+  const restored = { ...buildInstance({ number: 1, host: 2, name: 'web', mib: 512 }), restoring: { target: 'vault', percent: 42 } };
+  const replaced = buildInstance({ number: 2, host: 2, name: 'web-before', mib: 512, state: 'stopped', left_of: 'web' });
+  const unrelated = buildInstance({ number: 3, host: 2, name: 'mail-before', mib: 512, state: 'stopped', left_of: 'mail' });
+  const instances = [restored, replaced, unrelated].map((instance) => ({ machine: fixtureId(2), instance }));
   ({ session } = openScene('one', { pool: { ...buildPool([{ number: 2, name: 'atlas', gib: 8 }], []), instances } }));
-
   await screen.findByRole('button', { name: /^web, / });
-  expect(screen.queryAllByRole('button', { name: 'Delete orphaned instance…' })).toHaveLength(offers);
+
+  const [cleanup] = findFailoverCleanups(session.pool.getState().pool, 0);
+  expect(cleanup?.orphans).toEqual([unrelated.id]);
+
+  act(() => session.view.getState().navigate({ page: 'instance', id: replaced.id }));
+  expect(await screen.findByText(/it has the only complete disks/)).toBeVisible();
+  expect(screen.queryByRole('button', { name: 'Delete orphaned instance…' })).toBeNull();
 });
