@@ -8026,6 +8026,14 @@ id: string,
 /**
  * Instance name.
  */
+name: string, } | { "kind": "restore_stalled", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
 name: string, } | { "kind": "shutdown_overdue", 
 /**
  * Instance ID.
