@@ -3,7 +3,6 @@
 mod long {
     use std::collections::{BTreeMap, BTreeSet};
     use std::fs;
-    use std::os::unix::fs::PermissionsExt as _;
     use std::path::{Path, PathBuf};
     use std::process::Command;
     use std::time::UNIX_EPOCH;
@@ -12,6 +11,7 @@ mod long {
         BackupLocation, EnterPool, PoolRestorePlan, PoolRestoreRequest, PoolRestoreWarningKind,
         RestoreStanding,
     };
+    use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
     use serde_json::{Value, json};
     use support::{AgentOptions, TestHost, host_runner, run, wait_until_async};
     use tempfile::TempDir;
@@ -98,11 +98,12 @@ mod long {
     const EMPTY: &[&str] = &[
         "/v1/data-locations",
         "/v1/lost-instances",
+        "/v1/unconfirmed-hosts",
         "/v1/web-console/refused-identities",
     ];
 
-    /// The keys of the pool records that each host keeps about itself.
-    const RECORDS_OF_HOSTS: [&str; 3] = ["image-hosts/", "power/hosts/", "reporters/"];
+    /// The keys of the pool records that are about a host.
+    const RECORDS_OF_HOSTS: [&str; 4] = ["image-hosts/", "power/hosts/", "reporters/", "unconfirmed-hosts/"];
 
     const STACK: &str = r#"
 version = 1
@@ -122,13 +123,6 @@ script = "true"
 "#;
 
     const SMALL_INSTANCE: &str = "--image tiny-linux --memory 128MiB --disk 64MiB --stopped";
-
-    /// Holds back a run whose arguments match the pattern in the file `gate`, and says so in `gate.reached`.
-    const GATED_RESTIC: &str = r#"#!/bin/sh
-PATH=${PATH#*:} gate=${0%/*}/gate
-while echo "$*" | grep -qsf "$gate" 2>/dev/null; do touch "$gate.reached"; sleep 0.1; done
-exec restic "$@"
-"#;
 
     /// The distinct items that the hosts return, by route.
     type Listings = BTreeMap<&'static str, BTreeSet<String>>;
@@ -248,43 +242,38 @@ exec restic "$@"
         }
     }
 
-    /// Stops a host's restic at a chosen command.
-    struct ResticGate(PathBuf);
+    /// Holds back whoever reads the contents of a backup, with a pipe among the index files of each repository.
+    struct IndexGate(Vec<PathBuf>);
 
-    impl ResticGate {
-        /// Starts a host with a gate, which is open.
-        fn start_host() -> (AgentHost, Self) {
-            let netns = TestHost::new().expect("host namespace is created");
-            let wrapper = netns.dir().join("restic");
-            fs::write(&wrapper, GATED_RESTIC).expect("the wrapper is written");
-            fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).expect("it is executable");
+    impl IndexGate {
+        fn close(target: &Path) -> Self {
+            let hosts = fs::read_dir(target.join("millpond-backups")).expect("the target has backups");
+            let indexes = hosts.flatten().map(|host| host.path().join("repository/index"));
+            let pipes: Vec<_> = indexes
+                .filter(|index| index.is_dir())
+                .map(|index| index.join("0".repeat(64)))
+                .collect();
 
-            let path = format!(
-                "{}:{}",
-                netns.dir().display(),
-                std::env::var("PATH").expect("PATH is set")
-            );
-            let options = AgentOptions {
-                environment: vec![("PATH", path.into())],
-                ..AgentOptions::default()
-            };
-            let gate = Self(netns.dir().join("gate"));
-            (AgentHost::start(netns, options), gate)
+            for pipe in &pipes {
+                mkfifoat(CWD, pipe, Mode::RWXU).expect("the pipe is created");
+            }
+            Self(pipes)
         }
 
-        fn close(&self, pattern: &str) {
-            let _absent_at_first = fs::remove_file(self.0.with_extension("reached"));
-            fs::write(&self.0, pattern).expect("the gate closes");
-        }
+        /// Runs `action` while a reader waits, and then lets it go on.
+        async fn when_reached(self, action: impl FnOnce()) {
+            // Such an open succeeds only while the pipe has a reader.
+            let open = |pipe| rustix::fs::open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).ok();
+            let find = async || self.0.iter().find_map(open);
+            let reached = wait_until_async("a reader waits at the gate", SETTLE_TIMEOUT, find).await;
+            let _writer = reached.expect("the backups are read");
 
-        async fn wait_until_reached(&self) {
-            let is_reached = async || self.0.with_extension("reached").exists().then_some(());
-            let reached = wait_until_async("restic waits at the gate", SETTLE_TIMEOUT, is_reached).await;
-            reached.expect("restic runs");
-        }
+            action();
 
-        fn open(&self) {
-            fs::remove_file(&self.0).expect("the gate opens");
+            for pipe in &self.0 {
+                let _wakes_readers = rustix::fs::open(pipe, OFlags::RDWR, Mode::empty());
+                fs::remove_file(pipe).expect("the gate opens");
+            }
         }
     }
 
@@ -606,7 +595,10 @@ exec restic "$@"
         back_up_pool_with_an_idle_host(&dir).await;
 
         let disk = FillableDisk::mount();
-        let (first, gate) = ResticGate::start_host();
+        let first = AgentHost::start(
+            TestHost::new().expect("host namespace is created"),
+            AgentOptions::default(),
+        );
         let options = AgentOptions {
             state_dir: Some(disk.state_dir()),
             ..AgentOptions::default()
@@ -628,13 +620,10 @@ exec restic "$@"
             },
             ..PoolRestoreRequest::default()
         };
-        gate.close("ls --json");
+        let gate = IndexGate::close(&dir.path().join("backups"));
         let [first, second] = &mut new.hosts;
-        let (result, ()) = tokio::join!(first.client.restore_pool(&first.context, &request), async {
-            gate.wait_until_reached().await;
-            Fault::Partitioned.inject(second);
-            gate.open();
-        });
+        let cut_link = gate.when_reached(|| drop(Fault::Partitioned.inject(second)));
+        let (result, ()) = tokio::join!(first.client.restore_pool(&first.context, &request), cut_link);
         let error = result.expect_err("the restore fails").to_api();
         assert!(error.message.contains("settings on machine-2"), "{error:?}");
         assert!(items(first, "/v1/instances").is_empty());

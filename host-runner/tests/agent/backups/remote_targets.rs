@@ -179,7 +179,7 @@ impl SftpSite {
             .unwrap()
             .unwrap()
             .name;
-        json!({"spec": {"name": "NAS", "sftp": {
+        json!({"spec": {"name": format!("NAS {}", self.options.port), "sftp": {
             "host": "127.0.0.1", "port": self.options.port, "user": user, "path": self.dir.path(), "host_key": host_key,
         }}})
     }

@@ -163,7 +163,7 @@ impl BackupManager {
         self.prune(&self.own_listing(setup)).await?;
 
         self.activity_at(setup.destination(), |activity| {
-            activity.is_expiry_postponed = is_cut_off
+            activity.is_expiry_postponed = is_cut_off;
         });
         Ok(())
     }
