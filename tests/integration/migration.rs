@@ -289,8 +289,34 @@ async fn cloud_guest_migrates_live_and_clipboard_guest_restarts_only_on_request(
         if is_cloud {
             assert!(before.snapshots[0].memory_mib.is_some(), "{}", atlas.agent.log());
             assert_eq!(after.started_at, before.started_at, "{}", atlas.agent.log());
+            assert_eq!(after.snapshots, before.snapshots);
+            assert_rollback_resumes(&borea, &after).await;
         }
     }
+}
+
+/// Rolls back to an instance's first snapshot, and checks that the guest continues from its saved memory.
+async fn assert_rollback_resumes(host: &AgentHost, instance: &Instance) {
+    let (id, snapshot) = (instance.id, instance.snapshots[0].id);
+    // The saved memory would not fit the pending hardware.
+    let hardware = instance.spec.hardware_config();
+    let withdrawn = host.client.set_hardware(&host.context, id, &hardware).await;
+    withdrawn.expect("pending change is withdrawn");
+
+    let resumes = || host.agent.log().matches("resumed the guest").count();
+    let resumes_before = resumes();
+
+    let options = api::RollBack {
+        discard: true,
+        ..api::RollBack::default()
+    };
+    let requested = (host.client).revert_with_options(&host.context, id, snapshot, &options);
+    requested.await.expect("rollback is accepted");
+    let has_resumed = |current: &Instance| current.state == RunState::Running && resumes() > resumes_before;
+    wait_for_instance(host, id, "the guest has resumed from the snapshot", has_resumed).await;
+
+    let dir = host.agent.state_dir().join(format!("instances/{id}"));
+    assert!(dir.join(format!("memory-{snapshot}")).exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

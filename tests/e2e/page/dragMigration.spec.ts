@@ -19,7 +19,6 @@ test('dragging an instance to another host migrates it after confirmation', asyn
   await page.mouse.up();
   const dialog = page.getByRole('dialog', { name: 'Migrate shop to another host?' });
   await expect(dialog.getByLabel('Target host')).toHaveValue(/.+/);
-  await expect(dialog).toContainText('The RAM that is saved in “At checkout” does not migrate.');
   await dialog.getByRole('button', { name: 'Migrate' }).click();
   await page.getByRole('button', { name: /^shop/ }).click();
   await expect(page.getByText('Migrating to this computer: copying disks.')).toBeVisible();

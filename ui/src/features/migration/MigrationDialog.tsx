@@ -60,7 +60,6 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
   const cephStorages = listCephStorages(instance, host).map(({ name }) => name);
   const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))].filter((name) => !cephStorages.includes(name));
   const addressList = target ? formatList(endpointsOnHost(pool, instance, target, i18n), i18n.locale) : '';
-  const snapshotsWithMemory = (instance.snapshots ?? []).filter(({ memory_mib: memory }) => memory !== undefined).map(({ name }) => `“${name}”`);
   // Each host has its own storages, so a choice does not carry over to another target.
   const overrides = chosen && chosen.target === target?.id ? chosen.storages : [];
 
@@ -117,9 +116,6 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
       {addressList !== '' && <p>{i18n.join(i18n.t('migration.reached', { addresses: addressList }), i18n.t('virtual_ip.tip'))}</p>}
       {target && session.supports('backups') && (
         <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />
-      )}
-      {snapshotsWithMemory.length > 0 && (
-        <Notice tone="warn">{i18n.t('migration.snapshot_memory', { snapshots: formatList(snapshotsWithMemory, i18n.locale) })}</Notice>
       )}
       {restartCause && <Notice tone="warn">{i18n.format(restartCause)}</Notice>}
       {disabledReason !== undefined && <Notice tone="warn">{disabledReason}</Notice>}

@@ -21,8 +21,6 @@ export const migration = {
   'migration.storage.ceph': 'Disks on {{storage}} stay in Ceph, and none of their data is transferred.',
   'migration.no_ceph': 'The target host has not attached the Ceph storage {{storage}}. Attach it there on the Storage page.',
   'migration.blocked.ceph': 'No other host has attached the Ceph storage {{storage}}. Attach it on the Storage page.',
-  'migration.snapshot_memory':
-    'The RAM that is saved in {{snapshots}} does not migrate. A rollback then boots from the snapshot’s disks, as after a power failure.',
   'migration.backups': 'The instance is backed up on its current host, but no backup job covers it on {{host}}. Add it to a job on the Backups page.',
   'migration.reached': 'LAN clients then reach the instance at {{addresses}}.',
   'migration.reached.other_port': '{{address}} on a new port ({{port}} is in use there)',

@@ -53,7 +53,7 @@ export const pools = {
   'pools.move.keeps': 'Moves along',
   'pools.move.keeps.list': 'Disks, image, snapshots, hardware, MAC addresses, UEFI variables, TPM state and the instance’s own firewall rules.',
   'pools.move.loses': 'Stays behind',
-  'pools.move.loses.list': 'IP address in the pool, owner, group, placement rules, backups and backup jobs, and the memory saved in snapshots.',
+  'pools.move.loses.list': 'IP address in the pool, owner, group, placement rules, backups and backup jobs.',
   'pools.move.afterwards': 'Afterwards',
   'pools.move.afterwards.line': 'This pool keeps the former disks in its recycle bin. You can close the window during the move.',
   'pools.move.loading': 'Looking for room in the other pools…',

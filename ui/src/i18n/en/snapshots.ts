@@ -4,8 +4,7 @@ export const snapshots = {
   'snapshots.name': 'Name',
   'snapshots.take': 'Take snapshot',
   'snapshots.with_memory': 'Include RAM',
-  'snapshots.with_memory.hint':
-    'After a rollback, programs resume where they were. The instance pauses briefly for the snapshot. A migration drops the saved RAM.',
+  'snapshots.with_memory.hint': 'After a rollback, programs resume where they were. The instance pauses briefly for the snapshot.',
   'snapshots.has_memory': 'running, with RAM ({{size}})',
   'snapshots.full': 'The limit of {{max}} snapshots is reached. Delete one first.',
   'snapshots.coming': 'in progress…',
@@ -63,7 +62,7 @@ export const snapshots = {
   'rollback.added_disks_other': 'Disks {{disks}} were added after the snapshot. They are not rolled back, and keep their data.',
   'rollback.has_memory': 'The running programs are ended immediately, and resume from the snapshot’s RAM.',
   'rollback.incompatible':
-    'The vCPUs, memory or network interfaces have changed since the snapshot, so its RAM cannot be restored. The instance boots from the snapshot’s disks.',
+    'The host’s CPU, the vCPUs, memory or network interfaces have changed since the snapshot, so its RAM cannot be restored. The instance boots from the snapshot’s disks.',
   'rollback.keep': 'Keep the current disks in a snapshot for {{days}} days',
   'rollback.keep.hint': 'Data that the guest has not yet written to its disks is lost with the power-off.',
   'rollback.no_room': 'There is no room for a snapshot of the current state. Delete a snapshot first.',

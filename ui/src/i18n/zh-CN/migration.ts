@@ -21,7 +21,6 @@ export const migration: InWords<typeof english> = {
   'migration.storage.ceph': '{{storage}} 上的磁盘保留在 Ceph 中，无需传输其数据。',
   'migration.no_ceph': '目标主机尚未连接 Ceph 存储 {{storage}}。请在“存储”页面为其连接。',
   'migration.blocked.ceph': '没有其他主机连接 Ceph 存储 {{storage}}。请在“存储”页面连接。',
-  'migration.snapshot_memory': '{{snapshots}} 中保存的内存不会随之迁移。此后回滚时，实例将从快照的磁盘引导，如同断电之后。',
   'migration.backups': '实例在当前主机上有备份，但在 {{host}} 上没有备份作业包含它。请在“备份”页面中将它添加到作业。',
   'migration.reached': '迁移后，局域网客户端通过 {{addresses}} 访问该实例。',
   'migration.reached.other_port': '{{address}} 的新端口（端口 {{port}} 已被占用）',

@@ -55,7 +55,7 @@ export const pools: InWords<typeof english> = {
   'pools.move.keeps': '一并移动',
   'pools.move.keeps.list': '磁盘、镜像、快照、硬件、MAC 地址、UEFI 变量、TPM 状态以及实例自身的防火墙规则。',
   'pools.move.loses': '不会移动',
-  'pools.move.loses.list': '资源池内的 IP 地址、所有者、分组、放置规则、备份和备份作业，以及快照中保存的内存。',
+  'pools.move.loses.list': '资源池内的 IP 地址、所有者、分组、放置规则、备份和备份作业。',
   'pools.move.afterwards': '移动之后',
   'pools.move.afterwards.line': '本资源池会将原磁盘保留在回收站中。移动期间可以关闭窗口。',
   'pools.move.loading': '正在其他资源池中查找空间…',

@@ -13,7 +13,7 @@ use super::replica_metadata::{MEMORY_SIDECAR, ReplicaMetadata};
 use super::replica_placement::shared_storages;
 use super::replica_store::ReplicaStore;
 use super::shared_storage::CurrentDisks;
-use super::{ReplicationError, invalid_manifest, release_internal_snapshots};
+use super::{ReplicationError, invalid_manifest, release_internal_snapshots, snapshot_memory};
 use crate::compute::error::InstanceError;
 use crate::compute::firewall_rules::check_enforceable;
 use crate::compute::manager::InstanceManager;
@@ -21,7 +21,7 @@ use crate::compute::start_checks::{
     AdmissionInputs, check_can_start, check_disk_space, check_fits_host, release_conflicting_ports,
 };
 use crate::hypervisor::firmware_state;
-use crate::hypervisor::instance_dir::{InstanceFiles, memory_file_name, replica_memory_file_name};
+use crate::hypervisor::instance_dir::{InstanceFiles, replica_memory_file_name};
 use crate::state::db::{
     InstanceIntent, InstanceRecord, InstanceStatus, MigrationState, ReplicationJob, RuntimeState,
     SnapshotRecord,
@@ -94,6 +94,8 @@ pub async fn adopt_replica(
             String::new()
         };
     }
+
+    snapshot_memory::judge_on(&mut record, &instances.admission.facts.current());
 
     let space = DiskAdmission::for_adoption(metadata, &record);
     let inputs = admission_inputs(instances, replicas, metadata, &record, space).await?;
@@ -390,13 +392,7 @@ fn prepare_instance_dir(
     }
 
     if let Some(memory) = record.intent.resume_from {
-        // A hard link suffices and avoids copying.
-        let (from, to) = (
-            dir.join(replica_memory_file_name(memory)),
-            dir.join(memory_file_name(memory)),
-        );
-        remove_file_if_exists(&to)?;
-        std::fs::hard_link(&from, &to).map_err(file_error("hard-link", &from))?;
+        snapshot_memory::install(dir, memory)?;
     } else if let Some(memory) = metadata.memory_snapshot() {
         // The guest boots from its disks, so the memory snapshot is not needed.
         remove_file_if_exists(&dir.join(replica_memory_file_name(memory)))?;
@@ -408,6 +404,11 @@ fn prepare_instance_dir(
         .iter()
         .filter(|(name, _)| *name != MEMORY_SIDECAR)
     {
+        if let Some(snapshot) = snapshot_memory::snapshot_of_sidecar(name) {
+            snapshot_memory::install(dir, snapshot)?;
+            continue;
+        }
+
         let from = dir.join(file);
         if firmware_state::is_sidecar(name) {
             firmware_state::install_sidecar(dir, name, &from)?;

@@ -5,15 +5,16 @@ use api::client::{Client, RequestContext};
 use api::compatibility::{AgentTooOld, InstancePart, parts_of_spec};
 use api::{ApiRevision, HostInfo, PoolArrival};
 
-use super::{ReplicationError, ReplicationManager};
+use super::{ReplicationError, ReplicationManager, snapshot_memory};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 
 const CONTAINER_LAYER: InstancePart = InstancePart::new("container's files", ApiRevision::V0_5);
+const SNAPSHOT_MEMORY: InstancePart = InstancePart::new("snapshots' saved memory", ApiRevision::V0_5);
 
 /// Fails if the destination of a move to another pool would drop part of the instance.
 pub(super) fn check_arrival_keeps(arrival: &PoolArrival, record: &InstanceRecord) -> Result<(), AgentTooOld> {
     let revision = arrival.api_revision.unwrap_or(ApiRevision::UNSTATED);
-    let parts = parts_of_record(record);
+    let parts = parts_of_record(record, true);
     AgentTooOld::check(&record.spec.name, &parts, "the destination host", revision)
 }
 
@@ -27,7 +28,10 @@ impl ReplicationManager {
         let name = self.host_name(host.id);
         host.check_supported(&name).map_err(ReplicationError::Refused)?;
 
-        let parts = parts_of_record(record);
+        let is_migration = record
+            .active_migration()
+            .is_some_and(|migration| migration.destination == host.id);
+        let parts = parts_of_record(record, is_migration);
         Ok(AgentTooOld::check(
             &record.spec.name,
             &parts,
@@ -43,7 +47,7 @@ impl ReplicationManager {
         client: &Client,
         record: &InstanceRecord,
     ) -> Result<(), ReplicationError> {
-        if parts_of_record(record).is_empty() {
+        if parts_of_record(record, record.active_migration().is_some()).is_empty() {
             return Ok(());
         }
 
@@ -59,8 +63,8 @@ impl ReplicationManager {
     }
 }
 
-/// Returns the parts of an instance that a supported agent may not know.
-fn parts_of_record(record: &InstanceRecord) -> Vec<InstancePart> {
+/// Returns the parts of an instance that a supported agent may not know. A migration takes more than a replica.
+fn parts_of_record(record: &InstanceRecord, is_migration: bool) -> Vec<InstancePart> {
     let mut parts = parts_of_spec(&record.spec);
 
     let has_recreated_snapshot = |snapshot: &SnapshotRecord| {
@@ -70,6 +74,10 @@ fn parts_of_record(record: &InstanceRecord) -> Vec<InstancePart> {
     };
     if record.has_recreated_container() || record.snapshots.iter().any(has_recreated_snapshot) {
         parts.push(CONTAINER_LAYER);
+    }
+
+    if is_migration && record.snapshots.iter().any(snapshot_memory::has_memory) {
+        parts.push(SNAPSHOT_MEMORY);
     }
 
     parts
@@ -87,7 +95,7 @@ mod tests {
     use crate::state::testing::record;
 
     fn dropped_by(revision: ApiRevision, record: &InstanceRecord) -> Vec<&'static str> {
-        let refusal = AgentTooOld::check("a", &parts_of_record(record), "b", revision).err();
+        let refusal = AgentTooOld::check("a", &parts_of_record(record, true), "b", revision).err();
         refusal.map(|refusal| refusal.parts).unwrap_or_default()
     }
 
@@ -104,6 +112,20 @@ mod tests {
 
         record.set_container_layer(Some("second".to_owned()));
         assert_eq!(dropped_by(ApiRevision::V0_4, &record), [CONTAINER_LAYER.label]);
+    }
+
+    #[test]
+    fn saved_memory_prevents_a_migration_to_release_0_4_but_no_replica_there() {
+        let mut snapshot =
+            SnapshotRecord::requested(uuid::Uuid::nil(), String::new(), api::Timestamp::default());
+        snapshot.layers = vec!["layer-1.raw".to_owned()];
+        snapshot.info.memory_mib = Some(api::Mib(1));
+        let mut record = record(512, 64);
+        record.snapshots.push(snapshot);
+
+        assert_eq!(dropped_by(ApiRevision::V0_4, &record), [SNAPSHOT_MEMORY.label]);
+        assert!(dropped_by(ApiRevision::V0_5, &record).is_empty());
+        assert!(parts_of_record(&record, false).is_empty());
     }
 
     /// Fails with the names of a struct's members.
@@ -148,6 +170,7 @@ mod tests {
             is_replicated: _,
             with_memory: _,
             shape: _,
+            memory_origin: _,
             container_image: _,
             container_layer: _,
             after_launch: _,

@@ -111,7 +111,9 @@ impl ReplicationManager {
         record: &InstanceRecord,
         request: &MigrationRequest,
     ) -> Result<(), ReplicationError> {
-        let destination = self.check_can_host(record, request.machine).await?;
+        let mut migrating = Box::new(record.clone());
+        migrating.intent.migration = Some(MigrationState::new(request.machine, record.intent.wanted_running));
+        let destination = self.check_can_host(&migrating, request.machine).await?;
         if destination
             .as_ref()
             .is_some_and(|host| host.draining == Some(true))

@@ -54,6 +54,7 @@ mod replica_placement;
 mod replica_slots;
 mod replica_store;
 mod shared_storage;
+mod snapshot_memory;
 mod start_check;
 mod suspend_migration;
 mod tasks;

@@ -27,7 +27,7 @@ use super::replica_metadata::{FORMAT_VERSION, ReplicaMetadata, StoredMirror};
 use super::replica_placement::shared_storages;
 use super::replica_slots::ReplicaSlots;
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
-use super::{LocalFiles, ReplicationError};
+use super::{LocalFiles, ReplicationError, snapshot_memory};
 use crate::compute::spec_copy::restored_copy;
 use crate::hypervisor::instance_dir::{
     CONSOLE_PASSWORD_FILE, InstanceFiles, SIDECAR_PREFIX, replica_storage_pool,
@@ -354,6 +354,7 @@ impl ReplicaStore {
             name == MEMORY_SIDECAR
                 || SIDECAR_FILES.contains(&name.as_str())
                 || firmware_state::is_sidecar(name)
+                || snapshot_memory::snapshot_of_sidecar(name).is_some()
         }) {
             return Err(malformed_offer("unknown sidecar file"));
         }

@@ -80,7 +80,7 @@ impl ReplicationManager {
                 "not enough disk space to save the guest's memory".to_owned(),
             ));
         }
-        let checkpoint = self.pin_checkpoint(record.clone(), Some(snapshot_id)).await?;
+        let checkpoint = self.pin_for_transfer(record.clone(), snapshot_id).await?;
         self.upload_checkpoint(&client, id, &checkpoint).await?;
 
         let request = PrepareMigration {

@@ -25,11 +25,13 @@ use super::images::CheckpointImages;
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_store::SIDECAR_FILES;
 use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
-use super::{ReplicationError, ReplicationManager, release_internal_snapshots};
+use super::{ReplicationError, ReplicationManager, release_internal_snapshots, snapshot_memory};
 use crate::compute::error::InstanceError;
 use crate::host::hex;
 use crate::hypervisor::firmware_state::FirmwareState;
-use crate::hypervisor::instance_dir::{InstanceFiles, SIDECAR_PREFIX, replica_memory_file_name};
+use crate::hypervisor::instance_dir::{
+    InstanceFiles, SIDECAR_PREFIX, memory_file_name, replica_memory_file_name,
+};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{DiskFile, PIN_DIR_PREFIX, PinnedChain};
@@ -138,7 +140,7 @@ impl ReplicationManager {
     ) -> Result<Timestamp, ReplicationError> {
         // The pin keeps compaction from changing the files during the upload.
         let checkpoint = self
-            .pin_checkpoint(self.get_record(id).await?, Some(snapshot_id))
+            .pin_for_transfer(self.get_record(id).await?, snapshot_id)
             .await?;
         self.upload_checkpoint(client, id, &checkpoint).await?;
 
@@ -215,8 +217,32 @@ impl ReplicationManager {
             .any(|pin| *pin == snapshot_id)
     }
 
-    /// Pins the files of a snapshot and builds its offer. `None` is for an instance without disks.
+    /// Like [`pin_checkpoint`](Self::pin_checkpoint), but with the saved memory if the instance is migrating.
+    pub(super) async fn pin_for_transfer(
+        &self,
+        mut record: InstanceRecord,
+        snapshot_id: Uuid,
+    ) -> Result<PinnedCheckpoint, ReplicationError> {
+        if record.active_migration().is_none() {
+            return self.pin_checkpoint(record, Some(snapshot_id)).await;
+        }
+
+        snapshot_memory::record_origin(&mut record, &self.host_info.current());
+        self.pin_files(record, Some(snapshot_id)).await
+    }
+
+    /// Pins the files of a snapshot and builds its offer, without the saved memory of the user's snapshots. `None` is
+    /// for an instance without disks.
     pub(super) async fn pin_checkpoint(
+        &self,
+        mut record: InstanceRecord,
+        snapshot_id: Option<Uuid>,
+    ) -> Result<PinnedCheckpoint, ReplicationError> {
+        snapshot_memory::omit(&mut record);
+        self.pin_files(record, snapshot_id).await
+    }
+
+    async fn pin_files(
         &self,
         record: InstanceRecord,
         snapshot_id: Option<Uuid>,
@@ -536,6 +562,22 @@ fn read_sidecars(
     Ok(sidecars)
 }
 
+/// Lists files for an offer.
+fn describe_files(paths: &BTreeMap<String, PathBuf>) -> Result<Vec<OfferedFile>, FileError> {
+    let mut offered = Vec::new();
+    for (name, path) in paths {
+        let metadata = fs::metadata(path).map_err(file_error("stat", path))?;
+        offered.push(OfferedFile {
+            name: name.clone(),
+            size_mib: Mib::ceil_from_bytes(metadata.blocks().saturating_mul(512)),
+            // A merge replaces a layer's file under the same name. The stamp keeps an upload from resuming across
+            // that.
+            stamp: format!("{:x}{:08x}", metadata.mtime(), metadata.mtime_nsec()),
+        });
+    }
+    Ok(offered)
+}
+
 impl PinnedCheckpoint {
     /// Pins the files of an internal snapshot and of the user's snapshots, and builds their offer.
     fn collect(
@@ -565,10 +607,6 @@ impl PinnedCheckpoint {
         let mut exported = record.clone();
         (exported.snapshots)
             .retain(|snapshot| snapshot.is_user_snapshot() && snapshot.layers.len() <= layers.len());
-        for snapshot in &mut exported.snapshots {
-            // Saved memory stays on this host, because it may be unusable on another.
-            snapshot.info.memory_mib = None;
-        }
 
         let ceph_disks = find_ceph_disks(files, record)?;
         let (mut pinned_chains, mut paths, mut chains) = (Vec::new(), BTreeMap::new(), Vec::new());
@@ -610,6 +648,12 @@ impl PinnedCheckpoint {
             paths.insert(name, files.memory_path(record.id, memory));
         }
 
+        for (snapshot, path) in snapshot_memory::pin(&mut exported.snapshots, &dir, sidecar_dir.path())? {
+            let name = replica_memory_file_name(snapshot);
+            sidecars.insert(memory_file_name(snapshot), name.clone());
+            paths.insert(name, path);
+        }
+
         for (name, stored) in &images.files {
             // Most image files are already in the disk's backing chain.
             if let Entry::Vacant(entry) = paths.entry(name.clone()) {
@@ -621,18 +665,6 @@ impl PinnedCheckpoint {
             }
         }
 
-        let mut offered = Vec::new();
-        for (name, path) in &paths {
-            let metadata = fs::metadata(path).map_err(file_error("stat", path))?;
-            offered.push(OfferedFile {
-                name: name.clone(),
-                size_mib: Mib::ceil_from_bytes(metadata.blocks().saturating_mul(512)),
-                // A merge replaces a layer's file under the same name. The stamp keeps an upload from
-                // resuming across that.
-                stamp: format!("{:x}{:08x}", metadata.mtime(), metadata.mtime_nsec()),
-            });
-        }
-
         let exported = serde_json::to_value(InstanceManifest::from_record(&exported));
         let mut offer = ReplicaOffer {
             from,
@@ -640,7 +672,7 @@ impl PinnedCheckpoint {
             instance: exported.map_err(|err| file_error("serialize the manifest in", &dir)(err.into()))?,
             sealed: layers,
             chains,
-            files: offered,
+            files: describe_files(&paths)?,
             beside: sidecars,
 
             image: images.current,

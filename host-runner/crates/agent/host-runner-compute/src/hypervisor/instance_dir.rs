@@ -533,8 +533,7 @@ impl InstanceFiles {
         self.state_dir(id).join(memory_file_name(snapshot))
     }
 
-    /// Removes the guest memory that arrived with a migration, under both its replica name and its instance
-    /// name.
+    /// Removes saved guest memory. If it arrived with a migration, it also has its replica name.
     pub fn remove_memory(&self, id: Uuid, snapshot: Uuid) -> Result<(), FileError> {
         remove_file_if_exists(&self.state_dir(id).join(replica_memory_file_name(snapshot)))?;
         remove_file_if_exists(&self.memory_path(id, snapshot))

@@ -336,9 +336,6 @@ pub struct InstanceMigrateArgs {
     pub allow_restart: bool,
 
     #[command(flatten)]
-    pub confirmation: ConfirmArgs,
-
-    #[command(flatten)]
     pub wait: WaitArgs,
 }
 

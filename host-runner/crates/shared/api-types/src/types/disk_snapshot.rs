@@ -53,8 +53,8 @@ pub struct DiskSnapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub memory_mib: Option<Mib>,
-    /// Whether the saved memory is unusable because the instance's vCPUs, memory or NICs have changed since.
-    /// A rollback then boots from the disks.
+    /// Whether the saved memory is unusable because the instance's vCPUs, memory or NICs have changed since,
+    /// or its present host's CPU cannot continue the guest. A rollback then boots from the disks.
     #[serde(default, skip_serializing_if = "is_false")]
     #[ts(optional, as = "Option<bool>")]
     pub memory_is_unfit: bool,

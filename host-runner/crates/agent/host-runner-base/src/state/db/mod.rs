@@ -33,8 +33,8 @@ pub use disk_move::{DiskMove, DiskMovePhase};
 pub use mirror::{Mirror, MirrorPhase};
 pub use record::{
     DiskDisposition, GuestCapabilities, HardwareShape, IncomingMigration, InstanceIntent, InstanceRecord,
-    InstanceStatus, LaunchRecord, MigrationState, PowerState, ReinstallOrigin, ReplicationJob, RuntimeState,
-    SnapshotJob, SnapshotRecord, UnixUser,
+    InstanceStatus, LaunchRecord, MemoryOrigin, MigrationState, PowerState, ReinstallOrigin, ReplicationJob,
+    RuntimeState, SnapshotJob, SnapshotRecord, UnixUser,
 };
 pub use restore::{RestorePhase, RestoreState};
 pub use row::QuarantinedRow;

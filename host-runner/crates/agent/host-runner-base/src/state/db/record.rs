@@ -530,6 +530,10 @@ pub struct SnapshotRecord {
     /// The instance's shape at the time, for a user snapshot with memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<HardwareShape>,
+    /// The CPU that saved the memory, once that has migrated. The host on which it arrives sets
+    /// [`DiskSnapshot::memory_is_unfit`] from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_origin: Option<MemoryOrigin>,
     /// The name and the binding of the container image that wrote the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_image: Option<(String, serde_json::Value)>,
@@ -540,6 +544,15 @@ pub struct SnapshotRecord {
     /// epoch if there was none. Older agents omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_launch: Option<Timestamp>,
+}
+
+/// The CPU on which a guest's memory was saved.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryOrigin {
+    /// Product name of the host's CPU, or `None` if the guest was emulated.
+    pub host_cpu: Option<String>,
+    /// The guest's QEMU CPU model, or `None` for a microVM.
+    pub guest_cpu: Option<String>,
 }
 
 /// The hardware that a guest detects at boot and relies on afterwards. Saved memory can only be resumed on
@@ -612,6 +625,7 @@ impl SnapshotRecord {
             is_replicated: false,
             with_memory: false,
             shape: None,
+            memory_origin: None,
             container_image: None,
             container_layer: None,
             after_launch: None,
@@ -631,9 +645,10 @@ impl SnapshotRecord {
         !self.is_internal && !self.deleting && !self.layers.is_empty()
     }
 
-    /// Returns whether the snapshot has guest memory that can be resumed under `spec`.
+    /// Returns whether the snapshot has guest memory that can be resumed on this host under `spec`.
     pub fn can_resume_with(&self, spec: &InstanceSpec) -> bool {
-        self.info.memory_mib.is_some() && self.shape.as_ref().is_none_or(|saved| saved.fits(spec))
+        let suits_host = self.info.memory_mib.is_some() && !self.info.memory_is_unfit;
+        suits_host && self.shape.as_ref().is_none_or(|saved| saved.fits(spec))
     }
 
     /// Returns the indexes of the disks in `spec` that are newer than the snapshot.

@@ -249,11 +249,10 @@ pub async fn perform(
             let frozen: Vec<String> = deleted.flat_map(|snapshot| snapshot.layers.clone()).collect();
             let disks = context.files.volumes(record.id, &record.spec.disks);
             let disks = disks.map_err(|error| error.to_api())?;
-            let memory = context.files.memory_path(record.id, id);
-            let dir = context.files.state_dir(record.id);
+            let (files, instance) = (context.files.clone(), record.id);
             run_disk_io(move || {
-                remove_file_if_exists(&memory)?;
-                firmware_state::remove_snapshots(&dir, |snapshot| snapshot == id)?;
+                files.remove_memory(instance, id)?;
+                firmware_state::remove_snapshots(&files.state_dir(instance), |snapshot| snapshot == id)?;
                 let mut pairs = disks.iter().zip(&frozen);
                 pairs.try_for_each(|(disk, frozen)| disk.delete_snapshot(frozen, &retained))
             })

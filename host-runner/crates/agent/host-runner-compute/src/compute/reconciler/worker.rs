@@ -1152,8 +1152,14 @@ impl InstanceWorker {
         let spent = self.context.registry.update(self.id, spend).await;
         spent.map_err(|error| error.to_api())?;
 
-        if let Some(memory) = intent.resume_from.filter(|_| intent.incoming_migration.is_some()) {
-            // The memory file arrived with the migration and belongs to no snapshot.
+        let is_of_snapshot = |memory: &Uuid| {
+            record
+                .snapshots
+                .iter()
+                .any(|snapshot| snapshot.info.id == *memory)
+        };
+        if let Some(memory) = intent.resume_from.filter(|memory| !is_of_snapshot(memory)) {
+            // The memory file is that of a guest that was suspended for its migration.
             let (files, id) = (self.context.files.clone(), self.id);
             let removed = disk_steps::run_disk_io(move || files.remove_memory(id, memory)).await;
             removed.unwrap_or_else(|error| tracing::warn!(%error, "cannot remove the migrated memory file"));

@@ -6,7 +6,6 @@ use pool_ops::drain::fetch_backup_target_hosts;
 use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
 use crate::commands::client::AgentClient;
 use crate::commands::instances::{Located, locate};
-use crate::commands::output::confirm;
 use crate::commands::protection::Announcement;
 use crate::commands::wait::{KnownTasks, Waiter};
 use crate::commands::{CommandError, error_chain, print_notice};
@@ -21,18 +20,6 @@ pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Res
     }
 
     Box::pin(announce_lost_backups(&instance, &destination)).await;
-    let with_memory = instance
-        .snapshots
-        .iter()
-        .filter(|snapshot| snapshot.memory_mib.is_some());
-    let names: Vec<&str> = with_memory.map(|snapshot| snapshot.name.as_str()).collect();
-    if !names.is_empty() {
-        print_notice(&format!(
-            "warning: the saved memory of {} does not migrate; a rollback then boots, as after a power failure",
-            names.join(", ")
-        ));
-        confirm(args.confirmation, "migrate without it")?;
-    }
 
     let before = KnownTasks::fetch(&agent).await?;
     let request = MigrationRequest {
