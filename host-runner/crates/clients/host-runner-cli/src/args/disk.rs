@@ -19,6 +19,9 @@ pub enum DiskCommand {
     ///
     /// Wear is the disk's standard endurance indicator. For a SATA SSD without one, it comes from the
     /// vendor's SMART attribute.
+    ///
+    /// The console's Disks tab has the same list, with each disk's model, serial number and size, and the
+    /// progress of a mirror's rebuild.
     List(PoolQueryArgs),
     /// Erase a disk, or two for a mirror, and add the result as a storage
     ///
@@ -31,6 +34,8 @@ pub enum DiskCommand {
     ///
     /// A mirror is an mdadm RAID 1 array, slightly smaller than the smaller disk, so that a replacement of
     /// the same nominal size fits. You can use it during its first synchronization.
+    ///
+    /// If a disk has a partition table or a file system, the console has you type its serial number.
     Use {
         #[command(flatten)]
         target: TargetArgs,
@@ -53,6 +58,8 @@ pub enum DiskCommand {
     /// Add the storage that is already on a disk, with its data
     ///
     /// Use this after reinstalling the host, or when the disk has moved to another host.
+    ///
+    /// The console has "Attach" for this on the host's Disks tab.
     Attach {
         #[command(flatten)]
         target: TargetArgs,

@@ -49,6 +49,7 @@ pub enum HostCommand {
     ///
     /// The agent stays installed. Uninstalling it in the app removes Millpond's programs, the group
     /// `millpond` and the user that guests ran as, but not the distribution's packages, such as QEMU.
+    #[command(after_long_help = include_str!("topics/removed_hosts.txt"))]
     Remove {
         #[command(flatten)]
         host: HostNameArgs,
@@ -85,6 +86,8 @@ pub enum HostCommand {
     ///
     /// In ufw, the rules are `allow in`, `route allow in` and `route allow out` for the interfaces `pond+`.
     /// In firewalld, these interfaces join the zone `trusted`.
+    ///
+    /// In the API, this is `POST /v1/host/allow-guest-traffic`.
     AllowGuestTraffic(OptionalHostArgs),
     /// Dismiss the notice of the defaults that an upgrade has changed, on every host
     ///
@@ -95,6 +98,9 @@ pub enum HostCommand {
     /// The host then refuses incoming migrations from any client. Each of its replicas moves to a host that
     /// is not in maintenance and could run the instance, and can be started until then; --wait includes them.
     /// A drain that has to restart a guest is refused without --allow-restart.
+    ///
+    /// To keep new instances off a host without migrating any, send it `PATCH /v1/host` with
+    /// `{"draining": true}`.
     Drain(HostDrainArgs),
     /// Exit maintenance, cancelling an unfinished drain
     Undrain(HostNameArgs),

@@ -29,6 +29,9 @@ pub enum InstanceCommand {
         output: JsonArgs,
     },
     /// List an instance's events and finished tasks, from all hosts that have run it
+    ///
+    /// The hosts record the events even while the app is closed, and a rollback or a restore names its
+    /// source. In the API, this is `GET /v1/instances/{id}/history`, which the pool API lacks.
     History {
         #[command(flatten)]
         instance: InstanceArgs,
@@ -78,6 +81,9 @@ pub enum InstanceCommand {
     /// clipboard. Neither do imported instances, instances with a TPM, and those whose `os` is `windows`.
     Console(InstanceConsoleArgs),
     /// Print the user name and password for an instance's console
+    ///
+    /// The password works only on the console and the display. It is stored beside the instance's disk, and
+    /// appears in no list, event or log. In the API, it is `GET /v1/instances/{id}/console-login`.
     ConsoleLogin {
         #[command(flatten)]
         instance: InstanceArgs,

@@ -91,6 +91,9 @@ pub struct InstanceSettings {
     pub ssh_keys: Option<PathBuf>,
 
     /// Start priority after a host reboot, from 0 to 100; higher priorities start first
+    ///
+    /// The priority and the delay can change while the instance runs. At a shutdown of the host, the instance
+    /// is shut down after those with a lower priority.
     #[arg(long, value_name = "N")]
     pub start_priority: Option<u32>,
 

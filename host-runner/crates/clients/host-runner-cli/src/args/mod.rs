@@ -276,7 +276,13 @@ pub enum LogFormat {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run the agent until SIGTERM; guests outlive it unless the host shuts down
-    #[command(after_long_help = include_str!("topics/host_network.txt"))]
+    #[command(after_long_help = concat!(
+        include_str!("topics/host_network.txt"),
+        "\n",
+        include_str!("topics/agent_access.txt"),
+        "\n",
+        include_str!("topics/guest_isolation.txt")
+    ))]
     Serve(ServeArgs),
     /// Proxy stdin and stdout to the agent's socket
     ///
@@ -334,6 +340,7 @@ pub enum Command {
         command: LostInstanceCommand,
     },
     /// Manage backups, and restore instances or single files
+    #[command(after_long_help = include_str!("topics/backup_secrets.txt"))]
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
@@ -504,6 +511,7 @@ pub enum Command {
         command: GuestsCommand,
     },
     /// Manage images
+    #[command(after_long_help = include_str!("topics/image_checks.txt"))]
     Image {
         #[command(subcommand)]
         command: ImageCommand,

@@ -16,11 +16,18 @@ pub enum PlanCommand {
     #[command(after_long_help = include_str!("topics/placement_score.txt"))]
     Place(PlaceArgs),
     /// Plan the migration of all instances off a host
+    ///
+    /// Each migration is listed with its method, its expected duration and its reason. Those of one step can
+    /// run at the same time, in any order. If an instance fits nowhere, the plan names the closest host and
+    /// why that is refused, and migrates nothing.
     Drain(DrainArgs),
     /// Plan migrations that balance the load
     #[command(after_long_help = include_str!("topics/balance.txt"))]
     Balance(BalanceArgs),
     /// Plan migrations onto fewer hosts, so that the rest can be suspended
+    ///
+    /// A host stays awake if suspending it would make more host failures unrecoverable, and the plan says so.
+    /// --ignore-recovery overrides that.
     Consolidate(ConsolidateArgs),
     /// Plan the restart of a failed host's instances on other hosts
     ///
@@ -96,7 +103,7 @@ pub struct CommonPlanArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub seed: u32,
 
-    /// Print JSON: the steps and their reasons, what was left out, and the pool before and after
+    /// Print JSON: the steps and their reasons, what was left out, the pool before and after, and the time taken
     #[arg(long)]
     pub json: bool,
 }
@@ -348,7 +355,7 @@ pub struct WhatIfArgs {
     #[arg(long = "edits", value_name = "FILE")]
     pub edit_file: Option<PathBuf>,
 
-    /// Balance the load after the edits
+    /// Balance the load after the edits, and explain each migration as `plan balance` does
     #[arg(long)]
     pub balance: bool,
 }

@@ -52,6 +52,15 @@ pub enum PoolCommand {
     ///
     /// The desktop app passes changes to a gateway, such as a new host, only while it is connected to both.
     /// Its Network page can disable a gateway even if that is unreachable.
+    ///
+    /// A rented server could change hands, so the pool does not trust it. It has the public keys of the hosts
+    /// and their addresses in the cluster network, but no certificate, and no agent responds to it. The app
+    /// accepts nothing from it but its public key.
+    ///
+    /// Each host drops its traffic before any NAT rule, except TCP to an exposed port whose instance or
+    /// service is there. The virtual IP's ports and those that containers publish are therefore closed to it.
+    /// If it passes on names, it also reaches their port and TCP port 4171, which give it only the exposed
+    /// ones.
     Gateway {
         #[command(subcommand)]
         command: GatewayCommand,
@@ -68,6 +77,9 @@ pub enum PoolCommand {
         command: PowerCommand,
     },
     /// List, pause, resume and cancel the plans that are being executed
+    ///
+    /// In the API, `PUT /v1/plans/{id}` executes a plan, `PATCH` pauses or resumes it, and `DELETE` cancels
+    /// it. `GET /v1/plans` lists the running and recent plans of a host.
     Plans {
         #[command(subcommand)]
         command: PlansCommand,

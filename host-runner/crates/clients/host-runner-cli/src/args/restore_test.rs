@@ -30,6 +30,9 @@ pub enum RestoreTestCommand {
     ///
     /// Only tests of the current backup target count as proof. After a change of target, the instance is
     /// untested again.
+    ///
+    /// Each result has the restore point, the restore time and the boot time, here and on the instance's
+    /// Backups tab. The Backups page shows each instance's last result.
     List {
         #[command(flatten)]
         instances: InstanceNamesArgs,
@@ -46,6 +49,8 @@ pub enum RestoreTestCommand {
         schedule: ScheduleArgs,
     },
     /// Disable the scheduled tests of a backup job
+    ///
+    /// In the console, clear "Test every instance of this job on a schedule" in the dialog of the schedule.
     Disable(RestoreTestJobArgs),
 }
 

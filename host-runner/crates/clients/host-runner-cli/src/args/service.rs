@@ -36,6 +36,9 @@ pub enum ServiceCommand {
     /// A request to a service that is scaled to zero waits for a member for just under 5 minutes at most; a
     /// small image starts fastest. On a host other than the cluster leader, it waits up to 4 seconds longer.
     /// Such a service needs a port, and can have neither `check_port` nor `primary_path`.
+    ///
+    /// In the console, "Scaling mode" selects the target, beside "Minimum members" and "Maximum members". A
+    /// schedule has "From", "Until" and "Minimum members in this period".
     Scale {
         #[command(flatten)]
         service: ServiceNameArgs,
@@ -51,6 +54,8 @@ pub enum ServiceCommand {
     /// member briefly has two, and one that is scaled to zero starts a member to test the new version. All
     /// members run the same version of their image, so an image that you have replaced under its name needs
     /// an update too.
+    ///
+    /// With --wait, the command fails if the update is rolled back.
     Update(ServiceUpdateArgs),
     /// Undo the last rolling update
     ///
@@ -75,7 +80,9 @@ pub enum ServiceCommand {
     ///
     /// HAProxy validates a new certificate under the host's TLS policy, so SHA-1 signatures and RSA keys
     /// below 2048 bits usually fail. Each host also validates those that it has stored or received. One that
-    /// cannot use a certificate closes the port of that one service, and reports the reason.
+    /// cannot use a certificate closes the port of that one service, and reports the reason; its members,
+    /// other services and the virtual IP are not affected. A request with a rejected certificate fails with the
+    /// load balancer's reason.
     #[command(group(ArgGroup::new("change").required(true).args(["certificate", "disable"])))]
     Tls {
         #[command(flatten)]
@@ -98,7 +105,7 @@ pub enum ServiceCommand {
     ///
     /// The file contains the `spec` of `PUT /v1/services/{id}`. If the members' configuration changes, they
     /// are replaced one at a time. If the file omits `certificate`, `hours`, `rent`, `sites` or `sticky`, the service
-    /// keeps that setting; `null` removes it.
+    /// keeps that setting, and the command names it; `null` removes it.
     #[command(after_long_help = include_str!("topics/service_spec.txt"))]
     Apply(ServiceApplyArgs),
     /// Delete a service and its members

@@ -22,6 +22,8 @@ pub enum SimulateCommand {
     ///
     /// Prints `vms`, `hosts`, `energy_kwh`, `migrations`, `slatah`, `pdm`, `slav`, `host_shutdowns` and
     /// `wall_s`; slatah, pdm and slav are fractions.
+    ///
+    /// This is the standard experiment for comparing consolidation policies.
     Planetlab(PlanetlabArgs),
     /// Tune the consolidate policy on several PlanetLab days, with cross-validation
     ///

@@ -36,6 +36,8 @@ pub enum StackCommand {
     /// not receive.
     Kubeconfig(StackKubeconfigArgs),
     /// Delete a stack and its members; stateful members can be restored for seven days
+    ///
+    /// They return from the recycle bin as instances outside any stack.
     Delete(StackNameArgs),
 }
 

@@ -10,6 +10,9 @@ use super::{ConfirmArgs, PoolQueryArgs, TargetArgs, WaitArgs};
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
     /// List the storages of a host, or of all hosts
+    ///
+    /// The console's Storage page, and each host's Storage tab, also show the type and the status of each.
+    /// Disks are thin files, and the instances of one image share that image's file.
     List {
         #[command(flatten)]
         query: PoolQueryArgs,
@@ -63,6 +66,8 @@ pub enum StorageCommand {
     /// Drags in the console, plans and the recovery report follow this rule, and name the storage. Restore
     /// tests unpack by it. So do images and uploads, but they never go to a file server. A
     /// replica keeps a storage that you chose until you enable replication with --any-storage.
+    ///
+    /// The console's forms call this choice "Automatic", and let you name a storage instead.
     SetDefault(StorageNameArgs),
     /// Move all instance disks and replicas off a storage, and off any other on the same physical disk
     ///
@@ -71,6 +76,9 @@ pub enum StorageCommand {
     /// One instance after another moves its disks to the host's other storages, or migrates if those are
     /// full. Replicas are sent again. Instances in the recycle bin move next, and images last. The task fails
     /// if anything is left. Cancelling the task reopens the storage too.
+    ///
+    /// The console has "Evacuate disk" on the Disks tab and in the alert of a failing disk, and "Reopen
+    /// storage" to end it.
     Evacuate {
         #[command(flatten)]
         storage: StorageNameArgs,

@@ -8,6 +8,9 @@ use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 #[derive(Debug, Subcommand)]
 pub enum UpdateCommand {
     /// Show what a rolling update would do; fails if it could not start
+    ///
+    /// It lists the instances that would migrate live, those that would pause or restart to migrate, and
+    /// those that cannot migrate.
     Preview(UpdateScopeArgs),
     /// Drain, update, reboot and refill each host in turn
     ///

@@ -36,7 +36,7 @@ pub enum RoleChoice {
     Operator,
     /// Sees and manages only their own instances.
     Owner,
-    /// Everything in the pool API, including managing users.
+    /// Everything in the pool API, including managing users and making anyone an admin.
     Admin,
 }
 

@@ -42,6 +42,9 @@ pub enum WebConsoleCommand {
     /// listed addresses. It still answers at its hosts' own addresses.
     ///
     /// The proxy must forward WebSockets, and accept requests of 4 MiB.
+    ///
+    /// The manual has examples for nginx and for Caddy, which obtains its own certificate if you omit the
+    /// first `tls` line.
     Proxy(WebConsoleProxyArgs),
     /// List the removed users of single sign-on who have tried to sign in again
     Refused(PoolQueryArgs),
