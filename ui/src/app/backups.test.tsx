@@ -605,6 +605,20 @@ it('backs up one instance now, to the target that the user chooses', async () =>
   ]);
 });
 
+it('keeps the job form and its input if the name is taken', async () => {
+  const refusal = { code: 'name_taken', message: 'taken', details: { name: 'Weekly', why: 'backup_job' } } as const;
+  const { user } = await openPage('backed_up', { refuse: ({ args }) => (JSON.stringify(args).includes('"save_job"') ? refusal : undefined) });
+  await user.click(screen.getByRole('button', { name: 'New backup job' }));
+  await screen.findByLabelText('Instances to back up');
+  const form = within(screen.getByRole('dialog'));
+  await user.clear(form.getByLabelText('Name'));
+  await user.type(form.getByLabelText('Name'), 'Weekly');
+  await user.click(form.getByRole('button', { name: 'Create job' }));
+
+  expect(await form.findByText('A backup job named “Weekly” already exists.')).toBeVisible();
+  expect(form.getByLabelText('Name')).toHaveValue('Weekly');
+});
+
 it('keeps the job form open if the target is refused', async () => {
   const { user } = await openPage('backed_up');
   await user.click(screen.getByRole('button', { name: 'New backup job' }));

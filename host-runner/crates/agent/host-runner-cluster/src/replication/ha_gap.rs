@@ -15,17 +15,41 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(10 * 60);
 
 /// All that this host's gaps depend on. Time only changes how much data a failure would cost.
 #[derive(Debug)]
-pub struct ForecastInputs {
-    pub host: Arc<HostInfo>,
-    pub records: Vec<InstanceRecord>,
-    pub refused_replicas: BTreeSet<Uuid>,
+struct ForecastInputs {
+    host: Arc<HostInfo>,
+    records: Vec<InstanceRecord>,
+    refused_replicas: BTreeSet<Uuid>,
 }
 
 /// The forecast for this host's instances, which holds until its inputs change.
 #[derive(Debug, Default)]
 pub struct LastForecast {
-    pub inputs: Option<ForecastInputs>,
+    inputs: Option<ForecastInputs>,
     pub recoveries: Vec<InstanceRecovery>,
+}
+
+impl LastForecast {
+    /// Stores the present inputs. Returns whether they have changed, so that the forecast must be made anew.
+    pub fn update_inputs(
+        &mut self,
+        host: Arc<HostInfo>,
+        records: &[InstanceRecord],
+        refused_replicas: BTreeSet<Uuid>,
+    ) -> bool {
+        let is_current = self.inputs.as_ref().is_some_and(|inputs| {
+            inputs.host == host && inputs.records == records && inputs.refused_replicas == refused_replicas
+        });
+        if is_current {
+            return false;
+        }
+
+        self.inputs = Some(ForecastInputs {
+            host,
+            records: records.to_vec(),
+            refused_replicas,
+        });
+        true
+    }
 }
 
 /// Why HA would not restart an instance that should run, by the recovery report.
@@ -54,5 +78,40 @@ impl HaGap {
             RecoveryGap::NoQuorum if has_lasted => Some(HaObstacle::QuorumAtRisk),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::testing::{facts, record};
+
+    #[test]
+    fn forecast_is_made_once_after_each_change_of_an_input() {
+        let mut forecast = LastForecast::default();
+        let mut expect_one_forecast = |host: &HostInfo,
+                                       records: &[InstanceRecord],
+                                       refused: &BTreeSet<Uuid>| {
+            for is_due in [true, false] {
+                let has_changed = forecast.update_inputs(Arc::new(host.clone()), records, refused.clone());
+                assert_eq!(has_changed, is_due);
+            }
+        };
+
+        let mut host = facts();
+        let mut records = [record(512, 64)];
+        let mut refused = BTreeSet::new();
+        expect_one_forecast(&host, &records, &refused);
+
+        host.draining = Some(true);
+        expect_one_forecast(&host, &records, &refused);
+
+        records[0].intent.power_on();
+        expect_one_forecast(&host, &records, &refused);
+
+        refused.insert(records[0].id);
+        expect_one_forecast(&host, &records, &refused);
+
+        expect_one_forecast(&host, &[], &refused);
     }
 }

@@ -84,7 +84,7 @@ pub use self::transfer::PinnedCheckpoint;
 
 use self::alerts::{AlertContext, QUORUM_GRACE, find_problems};
 use self::claims::ClaimTable;
-use self::ha_gap::{ForecastInputs, HaGap, LastForecast};
+use self::ha_gap::{HaGap, LastForecast};
 use self::jobs::ReplicationStatus;
 use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
@@ -539,18 +539,9 @@ impl ReplicationManager {
             return;
         }
 
-        let (host, refused_replicas) = (self.host_info.current(), self.refused_replicas());
-        let is_current = forecast.inputs.as_ref().is_some_and(|inputs| {
-            inputs.host == host && inputs.records == records && inputs.refused_replicas == refused_replicas
-        });
-        if !is_current {
+        if forecast.update_inputs(self.host_info.current(), records, self.refused_replicas()) {
             let hosts = [self.observe_host().await];
             forecast.recoveries = PoolModel::observe(&hosts).forecast_instances(now()).collect();
-            forecast.inputs = Some(ForecastInputs {
-                host,
-                records: records.to_vec(),
-                refused_replicas,
-            });
         }
 
         let mut statuses = self.statuses();
