@@ -85,7 +85,7 @@ mod long {
                 time_zone: None,
                 user_data: None,
             };
-            let request = SetStack { template, login };
+            let request = SetStack::new(template, login);
             let result = host.client.set_stack(&host.context, STACK, &request).await;
             result.unwrap_or_else(|err| panic!("{err:?}\n{}", host.agent.log()));
             Self { key, host }

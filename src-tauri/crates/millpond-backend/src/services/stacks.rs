@@ -30,7 +30,7 @@ pub(crate) async fn plan(
         user_data: None,
     };
     let client = app.hosts().client(host)?;
-    let plan = plan_with_free_name(&client, context, &SetStack { template, login }).await;
+    let plan = plan_with_free_name(&client, context, &SetStack::new(template, login)).await;
     plan.map_err(|err| app.agent_error(host, err))
 }
 
@@ -48,7 +48,7 @@ pub(crate) async fn start(
         time_zone: local_time_zone(),
         user_data: None,
     };
-    let (client, request) = (app.hosts().client(host)?, SetStack { template, login });
+    let (client, request) = (app.hosts().client(host)?, SetStack::new(template, login));
     let started = async {
         let plan = plan_with_free_name(&client, context, &request).await?;
         client.set_stack(context, &plan.name, &request).await

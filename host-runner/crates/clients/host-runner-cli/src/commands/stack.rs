@@ -44,10 +44,7 @@ async fn apply(common: &CommonArgs, args: StackApplyArgs) -> Result<(), CommandE
     let options = SshOptions::from_environment();
     let login = default_login(&options.home.clone().unwrap_or_default(), &options).await;
     let name = args.name.unwrap_or_else(|| template.name.clone());
-    let request = SetStack {
-        template,
-        login: login.map_err(RequestError::Login)?,
-    };
+    let mut request = SetStack::new(template, login.map_err(RequestError::Login)?);
 
     let preview = agent.client.plan_stack(&agent.context, &name, &request).await;
     let mut plan = preview.map_err(|err| agent.wrap_error(err))?;
@@ -58,6 +55,7 @@ async fn apply(common: &CommonArgs, args: StackApplyArgs) -> Result<(), CommandE
                 plan.ends.join(", ")
             );
             super::output::confirm(args.confirm, &action)?;
+            request.delete_roles.clone_from(&plan.ends);
         }
         let applied = agent.client.set_stack(&agent.context, &name, &request).await;
         plan = applied.map_err(|err| agent.wrap_error(err))?;

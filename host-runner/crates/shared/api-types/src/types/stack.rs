@@ -145,6 +145,21 @@ pub struct SetStack {
     pub template: StackTemplate,
     /// Login settings for the members. Each role's script is used as the `user_data`.
     pub login: CloudInitSettings,
+    /// Existing roles that may be deleted with their members, because the template lacks them. If it lacks any other,
+    /// the request is refused. A plan lists them in `ends`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delete_roles: Vec<String>,
+}
+
+impl SetStack {
+    /// Creates a request that deletes no role.
+    pub fn new(template: StackTemplate, login: CloudInitSettings) -> Self {
+        Self {
+            template,
+            login,
+            delete_roles: Vec::new(),
+        }
+    }
 }
 
 /// Dry-run result of a [`SetStack`] request.

@@ -1906,13 +1906,13 @@ macro_rules! tables { ($expand:ident) => {
         /// Creates or updates a stack.
         ///
         /// Each role becomes the service `NAME-ROLE`, which `GET /v1/services` lists with its port and passwords.
-        /// Unchanged roles are left alone, and roles missing from the template are deleted. Idempotent.
+        /// Unchanged roles are left alone. A role that the template lacks must be in `delete_roles`. Idempotent.
         SET_STACK: PUT "/v1/stacks/{name}"
             (name: &str = "Stack name; the rules for instance names apply") body(&SetStack) -> StackPlan {
             client: set_stack "create or update a stack";
             with: audit(AuditAction::StackSet), peers(), roles(ADMIN);
             responses: 200 "The changes being applied",
-                409 "A name is in use, or the pool has insufficient capacity; nothing was changed",
+                409 "A name is in use, the template lacks a role, or the pool has insufficient capacity; nothing was changed",
                 422 "A name or number is invalid";
         }
 

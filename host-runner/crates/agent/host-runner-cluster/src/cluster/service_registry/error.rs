@@ -39,6 +39,11 @@ pub enum ServiceError {
     /// A role of a stack is invalid.
     #[error("invalid role {role}: {rule}")]
     InvalidRole { role: String, rule: &'static str },
+    /// A stack's template lacks a role whose deletion was not requested.
+    #[error(
+        "cannot update the stack: the template lacks its role {role}; add the role, or list it in delete_roles to delete it with its members"
+    )]
+    OmittedRole { role: String },
     /// The name of a service or a stack is in use.
     #[error("the name {name} is already used by a service or an instance group; choose another name")]
     NameTaken { name: String },
@@ -160,6 +165,9 @@ impl ServiceError {
             Self::StatelessVolume { path } => error(ErrorCode::ConflictingSpec)
                 .with("why", "stateless_volume")
                 .with("path", path.as_str()),
+            Self::OmittedRole { role } => error(ErrorCode::ConflictingSpec)
+                .with("why", "omitted_role")
+                .with("role", role.as_str()),
             Self::InvalidRole { .. } => error(ErrorCode::MalformedRequest).with("field", "roles"),
             Self::NameTaken { name } => error(ErrorCode::NameTaken).with("name", name.as_str()),
             Self::NoPoolNetwork => error(ErrorCode::NoNetwork).with("why", "stack").with(

@@ -30,7 +30,7 @@ impl ServiceManager {
     /// Returns what [`set_stack`](Self::set_stack) would do, without changing anything.
     ///
     /// # Errors
-    /// Fails in the same cases as `set_stack`.
+    /// Fails in the same cases as `set_stack`, except that the plan lists the roles that the template lacks.
     pub async fn plan_stack(&self, name: &str, request: &SetStack) -> Result<StackPlan, ServiceError> {
         let snapshots = self.view.snapshots().await;
         Ok(self.prepare_stack(name, request, &snapshots)?.plan)
@@ -39,12 +39,13 @@ impl ServiceManager {
     /// Creates or updates a stack atomically. Roles with an unchanged template are left alone.
     ///
     /// # Errors
-    /// Fails if the template is invalid, a name is in use, or the pool lacks capacity for the members of the
-    /// new roles.
+    /// Fails if the template is invalid or lacks a role that is to stay, a name is in use, or the pool lacks
+    /// capacity for the members of the new roles.
     pub async fn set_stack(&self, name: &str, request: &SetStack) -> Result<StackPlan, ServiceError> {
         let snapshots = self.view.snapshots().await;
         let _guard = self.lock_updates();
         let StackChanges { plan, services } = self.prepare_stack(name, request, &snapshots)?;
+        check_deletions_requested(&plan.ends, &request.delete_roles)?;
         self.registry.merge(services)?;
         Ok(plan)
     }
@@ -145,6 +146,14 @@ impl ServiceManager {
     }
 }
 
+/// Checks that each role that a template lacks is meant to go. The template may be older than the role.
+fn check_deletions_requested(omitted: &[String], requested: &[String]) -> Result<(), ServiceError> {
+    match omitted.iter().find(|role| !requested.contains(role)) {
+        Some(role) => Err(ServiceError::OmittedRole { role: role.clone() }),
+        None => Ok(()),
+    }
+}
+
 /// Checks that the names of a stack and its services are free. Any instance in the stack's group can reach
 /// all its members, so a new stack needs an empty group.
 fn check_names_are_free(
@@ -242,6 +251,21 @@ mod tests {
         let mut template = built_in_template("postgresql");
         (template.roles[0].memory_mib, template.roles[1].memory_mib) = (Mib(512), Mib(1024));
         template
+    }
+
+    #[test]
+    fn omitted_role_is_deleted_only_if_the_request_names_it() {
+        let roles = ["cache".to_owned(), "db".to_owned()];
+
+        let refusal = check_deletions_requested(&roles, &roles[..1])
+            .unwrap_err()
+            .to_api();
+        assert_eq!(refusal.code, ErrorCode::ConflictingSpec);
+        assert!(refusal.message.contains("its role db"), "{refusal}");
+
+        assert!(check_deletions_requested(&roles, &roles).is_ok());
+        // A repeated request finds the roles gone.
+        assert!(check_deletions_requested(&[], &roles).is_ok());
     }
 
     #[test]
