@@ -16,6 +16,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 mod verification;
+mod windows_files;
 
 pub use self::connection::GuestAgent;
 pub use self::error::GuestAgentError;

@@ -18,12 +18,14 @@ use tokio::time::timeout;
 use tokio_util::codec::Framed;
 
 use super::commands::FileHandle;
-use super::connection::GuestAgent;
+use super::connection::{GuestAgent, within};
 use super::error::GuestAgentError;
 use super::relay::{Relay, RelayDir};
 
 /// Time for the client to send its request, and to disconnect after the last frame.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the guest to delete what a failed push has written.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The files below these directories are generated anew for each reader.
 const GENERATED_DIRS: [&str; 2] = ["/proc", "/sys"];
 
@@ -138,7 +140,7 @@ impl Job<'_> {
                     "the guest cannot start setsid; on Windows, give the drive letter",
                 ))
             }
-            (None, GuestRequest::Push { path, .. }) => self.push_in_place(path).await,
+            (None, GuestRequest::Push { path, .. }) => self.push_to_windows(path).await,
             (None, _) => self.run_buffered(&command).await,
         }
     }
@@ -180,7 +182,28 @@ impl Job<'_> {
         }
     }
 
-    async fn push_in_place(&mut self, path: &str) -> Result<u8, GuestAgentError> {
+    /// Writes beside the file, so that it stays as it is until its replacement is complete.
+    async fn push_to_windows(&mut self, path: &str) -> Result<u8, GuestAgentError> {
+        let partial = format!("{path}.millpond-{:08x}", rand::random::<u32>());
+        let push = async {
+            self.receive_file(&partial).await?;
+            tokio::select! {
+                biased;
+                () = self.output.closed() => Err(GuestAgentError::ClientGone),
+                replaced = self.agent.replace_on_windows(&partial, path) => replaced,
+            }
+        };
+        let pushed = push.await;
+
+        if pushed.is_err() {
+            let deleted = within(CLEANUP_TIMEOUT, self.agent.delete_on_windows(&partial)).await;
+            deleted.unwrap_or_else(|error| tracing::debug!(%error, "cannot delete a partly pushed file"));
+        }
+        pushed.map(|()| 0)
+    }
+
+    /// Writes the client's input to a file in the guest, and verifies it.
+    async fn receive_file(&mut self, path: &str) -> Result<(), GuestAgentError> {
         let file = self.agent.open(path, "wb").await?;
 
         let mut written = StreamDigest::default();
@@ -199,8 +222,7 @@ impl Job<'_> {
         let copied = copy.await;
         copied.and(self.agent.close(file).await)?;
 
-        self.verify_copy(path, &written).await?;
-        Ok(0)
+        self.verify_copy(path, &written).await
     }
 
     /// The time that this takes depends on the file, so only the client limits it.

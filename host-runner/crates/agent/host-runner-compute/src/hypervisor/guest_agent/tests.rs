@@ -556,7 +556,7 @@ async fn batches_of_a_container_are_verified_and_limited() {
 }
 
 #[tokio::test]
-async fn guest_without_the_relay_runs_plain_commands_and_takes_files() {
+async fn guest_without_the_relay_runs_plain_commands() {
     if prerequisites::lacks_program("qemu-ga") {
         return;
     }
@@ -574,13 +574,45 @@ async fn guest_without_the_relay_runs_plain_commands_and_takes_files() {
         guest.run(GuestRequest::Exec(as_user), b"").await.is_err(),
         "it must not run as another user"
     );
+}
 
-    let push = GuestRequest::Push {
-        path: r"C:\a.txt".to_owned(),
+/// Renames the first file that a script names to the second, or deletes the only one.
+const POWERSHELL: &str = r#"#!/bin/sh
+PATH=/usr/bin:/bin
+set -- $(echo "$4" | grep -o "Base64String('[^']*" | cut -d "'" -f 2)
+decode() { echo "$1" | base64 -d; }
+if [ $# = 2 ]; then mv "$(decode "$1")" "$(decode "$2")"; else rm "$(decode "$1")"; fi
+"#;
+
+#[tokio::test]
+async fn push_to_windows_replaces_a_file_only_when_it_is_complete() {
+    const NAME: &str = r"C:\it's a.txt";
+    if prerequisites::lacks_program("qemu-ga") {
+        return;
+    }
+
+    let guest = TestGuest::start("/nonexistent", "guest-fsfreeze-freeze").await;
+    guest.replace_program("powershell.exe", POWERSHELL);
+    let push = || GuestRequest::Push {
+        path: NAME.to_owned(),
         mode: 0,
     };
-    guest.run(push, b"text").await.unwrap();
-    assert_eq!(fs::read(guest.path(r"C:\a.txt")).unwrap(), b"text");
+    let contents = || -> Vec<String> {
+        let entries = fs::read_dir(guest.dir.path()).unwrap().flatten();
+        let pushed = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(NAME));
+        pushed
+            .filter_map(|entry| fs::read_to_string(entry.path()).ok())
+            .collect()
+    };
+
+    guest.run(push(), b"complete").await.unwrap();
+    assert_eq!(fs::read(guest.path(NAME)).unwrap(), b"complete");
+
+    let mut interrupted = guest.interact(push()).await;
+    interrupted.send(Frame::Stdin("half".into())).await;
+    eventually(|| contents().iter().any(|text| text == "half")).await;
+    drop(interrupted);
+    eventually(|| contents() == ["complete"]).await;
 }
 
 #[tokio::test]
