@@ -140,6 +140,7 @@ pub enum BackupCommand {
         command: super::RestoreTestCommand,
     },
     /// Manage the pool's S3 and SFTP targets
+    #[command(after_long_help = include_str!("topics/backup_targets.txt"))]
     Target {
         #[command(subcommand)]
         command: super::BackupTargetCommand,

@@ -37,6 +37,8 @@ pub enum HostCommand {
     /// second desktop app that adds any member finds the same pool, and offers to add the others. A host that
     /// is in another pool with hosts that the app does not manage stays there until you remove it from that
     /// pool.
+    ///
+    /// A pool has 254 host numbers. A new host can get that of a removed one.
     Add(HostAddArgs),
     /// Remove a host from the pool; nothing on it is deleted
     ///
@@ -49,6 +51,9 @@ pub enum HostCommand {
     ///
     /// The agent stays installed. Uninstalling it in the app removes Millpond's programs, the group
     /// `millpond` and the user that guests ran as, but not the distribution's packages, such as QEMU.
+    ///
+    /// In the API, send `DELETE /v1/pool/members/HOST_ID` to any member, with `?force=true` for a host that cannot be
+    /// reached. A refusal has the code `wrong_state`.
     #[command(after_long_help = include_str!("topics/removed_hosts.txt"))]
     Remove {
         #[command(flatten)]
@@ -110,6 +115,10 @@ pub enum HostCommand {
     /// rebooting host as unreachable after 10 minutes. A `reboot` typed on the host is not recognized as
     /// planned. The app's confirmation names the instances that have no replica or no backups while the host
     /// is off.
+    ///
+    /// The console has these actions in the Power menu on the host's page, and in the menu of its row on the Hosts
+    /// page. In the API, event subscribers first receive `host_switching`, and again with `"action": null` if the
+    /// host refuses the action.
     Reboot {
         #[command(flatten)]
         power: HostPowerArgs,
@@ -152,6 +161,8 @@ pub enum HostCommand {
     ///
     /// Up to three other hosts on the cluster network keep about the last 6,000 entries. Their copy lacks
     /// what the host logged while it was cut off.
+    ///
+    /// Each host keeps the copies of up to 20 removed hosts, and first deletes the one whose last entry is oldest.
     Audit {
         #[command(flatten)]
         host: OptionalHostArgs,

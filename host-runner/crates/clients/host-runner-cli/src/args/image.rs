@@ -57,6 +57,9 @@ pub enum ImageCommand {
     /// To run a container without a registry, upload the output of `docker save`, which may be compressed
     /// with gzip, under a name such as `localhost/shop:1`. Hosts never pull a name that starts with
     /// `localhost/`.
+    ///
+    /// In the API, the chunks go to `POST /v1/downloads/NAME/file`. Add `replace=true` for a name that the pool has.
+    /// With the same `upload=UUID` in each chunk, an upload takes over from an unfinished one at once.
     Upload {
         #[command(flatten)]
         image: NewImageArgs,

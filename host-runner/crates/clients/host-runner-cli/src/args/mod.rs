@@ -287,6 +287,7 @@ pub enum Command {
     /// Proxy stdin and stdout to the agent's socket
     ///
     /// The desktop app uses this over SSH if the server does not allow socket forwarding.
+    #[command(after_long_help = include_str!("topics/ansible.txt"))]
     Connect,
     /// Receive an instance from another pool (run over SSH by that pool's host)
     #[command(hide = true)]
@@ -340,7 +341,11 @@ pub enum Command {
         command: LostInstanceCommand,
     },
     /// Manage backups, and restore instances or single files
-    #[command(after_long_help = include_str!("topics/backup_secrets.txt"))]
+    #[command(after_long_help = concat!(
+        include_str!("topics/backups.txt"),
+        "\n",
+        include_str!("topics/backup_secrets.txt")
+    ))]
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
@@ -358,6 +363,7 @@ pub enum Command {
         command: UpsCommand,
     },
     /// Import VMs from Proxmox VE, libvirt, ESXi or files
+    #[command(after_long_help = include_str!("topics/import_console.txt"))]
     Import {
         #[command(subcommand)]
         command: ImportCommand,
@@ -423,6 +429,7 @@ pub enum Command {
         command: ServiceCommand,
     },
     /// Manage apps (Docker Compose projects, each in an instance of its own)
+    #[command(after_long_help = include_str!("topics/apps.txt"))]
     App {
         #[command(subcommand)]
         command: AppCommand,
@@ -517,13 +524,25 @@ pub enum Command {
         command: ImageCommand,
     },
     /// Print the OpenAPI document of the REST API
+    ///
+    /// Each operation has a unique `operationId`.
+    ///
+    /// The rule that an edit changes only what it names holds for an instance's spec, hardware, firewall, app and
+    /// schedules, for services and users, and for the settings of hosts and of the pool. A request that starts an
+    /// operation, such as a migration or applying a stack, is complete by itself.
+    ///
+    /// Responses have only the lists `disks` and `networks`, never their short forms.
     Openapi,
     /// Print the completion script for a shell
+    ///
+    /// For Bash, add `eval "$(millpondctl completions bash)"` to `~/.bashrc`.
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
     /// Write the manual pages to a directory
+    ///
+    /// Each command has a page, as in `man millpondctl-host-drain`.
     Man {
         /// The directory, such as ~/.local/share/man/man1
         dir: PathBuf,
@@ -544,6 +563,7 @@ pub enum Command {
         command: IncidentCommand,
     },
     /// Manage the pool (cluster): its settings, network, gateways, notifications and running plans
+    #[command(after_long_help = include_str!("topics/pool_deletions.txt"))]
     Pool {
         #[command(subcommand)]
         command: PoolCommand,

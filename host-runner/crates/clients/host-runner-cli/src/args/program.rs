@@ -98,7 +98,10 @@ impl Program {
             .about("Manage a Millpond pool")
             .long_about(format!(
                 "Manage a Millpond pool\n\nCommands act on the whole pool, through the local agent or a host that they \
-                 reach over SSH; see `remote`. These verbs of `instance` also work without it: {}.\n\n\
+                 reach over SSH; see `remote`. These verbs of `instance` also work without it: {}. Under any \
+                 noun, `ls` and `rm` stand for `list` and `delete`.\n\n\
+                 --wait shows a progress bar on a terminal, and plain lines otherwise; commands that always wait \
+                 accept it too. Consoles and commands that print a file or a key have no --json.\n\n\
                  Exit status: 1: other failure, 2: invalid usage or value, 3: no capacity, 4: not found, 5: refused in \
                  the current state, 6: unreachable, 7: not permitted, 8: timed out.",
                 INSTANCE_VERBS.replace(' ', ", ")

@@ -18,6 +18,10 @@ pub enum RemoteCommand {
     /// The connected host forwards requests over the cluster network, so a host outside that network needs
     /// its own `--host`. Most lists cover all hosts, and warn on stderr about one that does not respond. If
     /// two hosts have an instance of the same name, commands refuse it; add `--on`, or use the ID.
+    ///
+    /// In the API, a request to `/hosts/HOST_ID/PATH` fails with `machine_not_found` if that host is not a member. It
+    /// fails with `unreachable` if the host does not respond (`why` is `silent`), or if one of the two is outside the
+    /// cluster network (`not_on_cluster_network`).
     Add {
         /// Name of the remote, such as `office`
         name: String,
