@@ -75,8 +75,8 @@ pub enum InstanceCommand {
     /// command returns when the guest has been silent for two seconds after it.
     ///
     /// The graphical display is in the desktop app and the web console, where "Open console" switches between
-    /// Serial and Display. While it is open, they receive the
-    /// text that you copy in a guest with `spice-vdagent`, but change your own clipboard only when you ask.
+    /// Serial and Display. While the display is open, they receive the text that you copy in a guest with
+    /// `spice-vdagent`, but change your own clipboard only when you ask.
     /// QEMU 7.2 cannot transfer the memory of a guest with a clipboard, so it migrates only with a restart
     /// and its snapshots have no memory. For this reason, instances with cloud-init settings have no
     /// clipboard. Neither do imported instances, instances with a TPM, and those whose `os` is `windows`.
