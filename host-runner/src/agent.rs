@@ -411,7 +411,7 @@ fn build_api_state(
         self_tester: SelfTester::open(&config.paths, &replication),
         ups: UpsMonitor::open(state_dir, &ha, &events),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
-        backup_browser: BackupBrowser::new(&backups, tasks, stop),
+        backup_browser: BackupBrowser::new(&config.paths, &backups, tasks, stop),
         backups,
         labs: LabManager::new(&config.paths, &mesh, &pool_view, &users, &instances),
         users,

@@ -89,12 +89,15 @@ mod long {
         check("seeded 1 2.");
         lan.expect("millpondctl container logs web", "pid 1");
 
+        let fill = r#"cd /data; d=$(printf -- "-a\nb"); mkdir -p "./$d/empty"; echo old >"./$d/f"; chmod 640 "./$d/f""#;
+        cli(&format!("exec web -- sh -c '{fill}; sync'"));
         cli("backup job set nightly --to host:cygnus --key-file key.txt");
         cli("backup job run nightly --wait");
         lan.expect(
             "millpondctl backup test run web; millpondctl backup test list web --json",
             "boot_ms",
         );
+        restore_files_from_another_host(&lan);
         cli("instance delete web --yes");
         cli("backup restore web --replace --on cygnus --wait");
         check("seeded 1 2 2.");
@@ -103,6 +106,25 @@ mod long {
         cli("replication enable web --to atlas --sync --failover --wait");
         lan.hosts[2].netns.cut_power().expect("power is cut");
         check("seeded 1 2 2 2.");
+    }
+
+    /// cygnus reads the backup, and borea runs the container, whose programs are those of `BusyBox`.
+    fn restore_files_from_another_host(lan: &Lan) {
+        lan.expect(
+            "millpondctl exec web -- sh -c 'for f in /data/-a?b/f; do echo new >\"$f\"; done'",
+            "",
+        );
+        lan.expect(
+            "millpondctl backup restore-file web sda /volumes/data/-a%0Ab --replace --on cygnus",
+            "/data/-a%0Ab",
+        );
+
+        let show = "cd /data; echo $(cat ./-a?b/f ./-a?b.replaced-*/f; stat -c %u:%a ./-a?b/f; stat -c %F ./-a?b/empty)";
+        lan.expect(
+            &format!("millpondctl exec web -- sh -c '{show}'"),
+            "old new 33:640 directory",
+        );
+        lan.expect("millpondctl host audit cygnus --json", "backup_file_restore");
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! Endpoints for browsing a backup and downloading its files.
+//! Endpoints for browsing a backup, and for downloading and restoring its files.
 
 use api::{
-    BackupChunk, BackupDownload, BackupListing, BackupListingQuery, BackupSession, OpenBackup,
-    StartBackupDownload,
+    BackupChunk, BackupDownload, BackupListing, BackupListingQuery, BackupSession, FileRestore, OpenBackup,
+    RestoreBackupFile, StartBackupDownload,
 };
 use axum::Json;
 use axum::extract::State;
@@ -70,4 +70,13 @@ pub async fn end_download(
 ) -> Result<StatusCode, ErrorResponse> {
     api.backup_browser.end_download(id, download).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn restore(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<RestoreBackupFile>,
+) -> Result<(StatusCode, Json<FileRestore>), ErrorResponse> {
+    let started = api.backup_browser.restore(id, request).await?;
+    Ok((StatusCode::ACCEPTED, Json(started)))
 }

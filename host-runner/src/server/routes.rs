@@ -331,6 +331,7 @@ pub fn for_administrators() -> Vec<Route> {
         START_BACKUP_DOWNLOAD => backup_files::start_download,
         READ_BACKUP_CHUNK => backup_files::read,
         END_BACKUP_DOWNLOAD => backup_files::end_download,
+        RESTORE_BACKUP_FILE => backup_files::restore,
         READ_HOSTED_BACKUP_FILE => hosted_backups::read_file,
     }
 }

@@ -107,6 +107,7 @@ fn hide_backup_error(task: &mut Task) {
         task.kind,
         TaskKind::Backup
             | TaskKind::BackupBrowse
+            | TaskKind::FileRestore
             | TaskKind::OffsiteCopy
             | TaskKind::Restore
             | TaskKind::RestoreTest

@@ -363,6 +363,11 @@ mod long {
         );
         let qemu = appliances(&host.agent).remove(0);
         assert!(qemu.contains("-sandbox") && !qemu.contains("-netdev"), "{qemu}");
+        let body = json!({"volume": "sda1", "path": "/last"}).to_string();
+        let restores = format!("{}/restores", session_path(session.id));
+        let response = host.agent.call(Method::POST, &restores, body).await;
+        let refusal = response.expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
+        assert!(refusal.message.contains("not running; start it"), "{refusal}");
         Box::pin(check_files(&session, &host.data)).await;
         Box::pin(check_archives(&session, &host.data)).await;
         wait_until_nothing_is_left(&host.agent).await;

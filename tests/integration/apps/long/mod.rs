@@ -145,8 +145,10 @@ fn app_keeps_its_rows_through_updates_migration_failover_and_restore() {
     site.check("v2", 3);
 
     site.cli("backup job set nightly --to host:cygnus --key-file key.txt");
+    site.cli("exec shop -- sh -c 'cd /srv; echo old >a.txt; chown 7:8 a.txt; chmod 640 a.txt; touch -d @1000 a.txt'");
     site.cli("backup job run nightly --wait");
     site.check("v2", 4);
+    check_file_restore(&site);
     site.cli("backup restore shop --replace --on borea --wait");
     site.check("v2", 4);
 
@@ -183,4 +185,18 @@ fn check_commands_and_files(site: &Site) {
         "survived",
     );
     site.lan.expect("millpondctl snapshot list shop --json", "frozen");
+}
+
+fn check_file_restore(site: &Site) {
+    site.cli("exec shop -- sh -c 'echo new >/srv/a.txt'");
+    site.lan.expect(
+        "millpondctl backup restore-file shop sda1 /srv/a.txt",
+        "/srv/a.backup-20",
+    );
+
+    let show = "cd /srv; echo $(cat a.txt a.backup-*.txt; stat -c %u:%g:%a:%Y a.backup-*.txt)";
+    site.lan.expect(
+        &format!("millpondctl exec shop -- sh -c '{show}'"),
+        "new old 7:8:640:1000",
+    );
 }

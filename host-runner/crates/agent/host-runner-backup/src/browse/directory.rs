@@ -14,7 +14,10 @@ const NAMES_BYTES_MAX: usize = 32 << 20;
 pub struct FileStatus {
     pub kind: BackupEntryKind,
     pub size: u64,
-    modified_at: Option<Timestamp>,
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
+    pub modified_at: Option<Timestamp>,
 }
 
 /// Returns the attributes of a path in the appliance.
@@ -81,7 +84,10 @@ fn parse_status(output: &str) -> Option<FileStatus> {
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))?;
         value.parse::<i64>().ok()
     };
-    let kind = match u32::try_from(field("st_mode")?).ok()? & libc::S_IFMT {
+    let number = |name: &str| u32::try_from(field(name)?).ok();
+
+    let mode = number("st_mode")?;
+    let kind = match mode & libc::S_IFMT {
         libc::S_IFDIR => BackupEntryKind::Directory,
         libc::S_IFREG => BackupEntryKind::File,
         libc::S_IFLNK => BackupEntryKind::Symlink,
@@ -91,6 +97,9 @@ fn parse_status(output: &str) -> Option<FileStatus> {
     Some(FileStatus {
         kind,
         size: u64::try_from(field("st_size")?).ok()?,
+        mode,
+        uid: number("st_uid")?,
+        gid: number("st_gid")?,
         modified_at: modified_ms.and_then(Timestamp::from_unix_ms),
     })
 }
@@ -110,10 +119,13 @@ mod tests {
     #[test]
     fn status_survives_an_impossible_time_but_not_a_negative_size() {
         let parse = |size: i64, time: i64| {
-            parse_status(&format!("st_mode: 33188\nst_size: {size}\nst_mtime_sec: {time}"))
+            parse_status(&format!(
+                "st_mode: 33188\nst_uid: 7\nst_gid: 8\nst_size: {size}\nst_mtime_sec: {time}"
+            ))
         };
         let status = parse(1 << 40, 60).unwrap();
         assert_eq!((status.kind, status.size), (BackupEntryKind::File, 1 << 40));
+        assert_eq!((status.mode, status.uid, status.gid), (0o100_644, 7, 8));
         assert_eq!(status.modified_at, Timestamp::from_unix_ms(60_000));
         assert_eq!(parse(1, i64::MAX).unwrap().modified_at, None);
         assert_eq!(parse(-1, 60), None);

@@ -40,8 +40,10 @@ pub enum BrowseError {
     DirectoryTooLarge,
     #[error("the download has ended, or was read out of order; start it again")]
     DownloadEnded,
-    #[error("another download from this backup is in progress; wait for it, or cancel it")]
+    #[error("a download or a restore from this backup is in progress; wait for it, or cancel it")]
     Busy,
+    #[error(transparent)]
+    Restore(#[from] FileRestoreError),
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]
@@ -56,9 +58,70 @@ impl BrowseError {
             Self::SessionNotFound | Self::Appliance { .. } => with_code(ErrorCode::BackupSessionNotFound),
             Self::InvalidPath { .. } => with_code(ErrorCode::OutOfRange).with("field", "path"),
             Self::NoSuchVolume { .. } => with_code(ErrorCode::OutOfRange).with("field", "volume"),
+            Self::Restore(error) => error.to_api(),
             Self::Backup(error) => error.to_api(),
             Self::File(error) => error.to_api(),
             _ => with_code(ErrorCode::BackupFailed),
+        }
+    }
+}
+
+/// Why a file or folder cannot be restored into its instance.
+#[derive(Debug, thiserror::Error)]
+pub enum FileRestoreError {
+    #[error(
+        "cannot restore into {name}: it is deleted, or this host cannot reach its host; download the file instead"
+    )]
+    InstanceAbsent { name: String },
+    #[error("cannot restore into {name}: it is not running; start it, or download the file instead")]
+    NotRunning { name: String },
+    #[error(
+        "cannot restore into {name}: the owners and permissions of Windows cannot be kept; download the file, and copy it there"
+    )]
+    Windows { name: String },
+    #[error("cannot tell where this path of the volume is in the guest; name the folder to restore into")]
+    NotMounted,
+    #[error("the guest has no folder {folder}; restore that folder, or name another to restore into")]
+    NoFolder { folder: String },
+    #[error("{folder} leads through a symbolic link in the guest; name the real folder to restore into")]
+    ThroughLink { folder: String },
+    #[error("the name with the date is taken in {folder}; rename that file, or name another folder")]
+    NameTaken { folder: String },
+    #[error("cannot restore into {folder}: needs {needed}, {free} free; make room, or name another folder")]
+    NoSpace { folder: String, needed: Mib, free: Mib },
+    #[error(
+        "the guest lacks sh, tar or coreutils; install them, or download the file and use `instance file push`"
+    )]
+    MissingPrograms,
+    #[error("cannot restore the folder, because the backup yields an invalid archive: {reason}")]
+    InvalidArchive { reason: &'static str },
+    #[error("the restore failed in the guest: {reason}")]
+    Script { reason: String },
+    /// The guest's host or its guest agent has refused, or was lost.
+    #[error("{0}")]
+    Session(ApiError),
+}
+
+impl FileRestoreError {
+    fn to_api(&self) -> ApiError {
+        let error = ApiError::new(ErrorCode::BackupFailed, self.to_string());
+        let about_instance = |why: &str, name: &str| error.clone().with("why", why).with("name", name);
+        let about_folder = |why: &str, folder: &str| error.clone().with("why", why).with("path", folder);
+
+        match self {
+            Self::InstanceAbsent { name } => about_instance("instance_absent", name),
+            Self::NotRunning { name } => about_instance("not_running", name),
+            Self::Windows { name } => about_instance("windows", name),
+            Self::NotMounted => error.with("why", "not_mounted"),
+            Self::NoFolder { folder } => about_folder("no_folder", folder),
+            Self::ThroughLink { folder } => about_folder("through_link", folder),
+            Self::NameTaken { folder } => about_folder("dated_name_taken", folder),
+            Self::NoSpace { folder, needed, free } => about_folder("guest_disk_full", folder)
+                .with("needed_mib", *needed)
+                .with("free_mib", *free),
+            Self::MissingPrograms => error.with("why", "missing_programs"),
+            Self::InvalidArchive { .. } | Self::Script { .. } => error,
+            Self::Session(refusal) => refusal.clone(),
         }
     }
 }

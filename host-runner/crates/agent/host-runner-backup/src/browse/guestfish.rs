@@ -40,8 +40,8 @@ pub struct Guestfish {
     fifo_path: PathBuf,
     /// The FIFO of the current transfer.
     fifo: Option<pipe::Receiver>,
-    /// Whether the command of the current transfer has yet to reply.
-    is_transferring: bool,
+    /// Whether a command has yet to reply: that of the current transfer, or one whose caller was cancelled.
+    awaits_reply: bool,
 }
 
 /// Standard output and standard error of guestfish.
@@ -77,7 +77,7 @@ impl Guestfish {
             },
             fifo_path,
             fifo: None,
-            is_transferring: false,
+            awaits_reply: false,
         })
     }
 
@@ -94,7 +94,13 @@ impl Guestfish {
         arguments: &[&[u8]],
     ) -> Result<Vec<u8>, BrowseError> {
         self.send(command, arguments).await?;
-        timeout(limit, self.replies.next()).await.map_err(unresponsive)?
+        self.reply_within(limit).await
+    }
+
+    async fn reply_within(&mut self, limit: Duration) -> Result<Vec<u8>, BrowseError> {
+        let reply = timeout(limit, self.replies.next()).await.map_err(unresponsive)?;
+        self.awaits_reply = false;
+        reply
     }
 
     /// Starts a command of the form `COMMAND REMOTE LOCAL OPTIONS`. [`read`](Self::read) returns what it writes to the
@@ -112,7 +118,6 @@ impl Guestfish {
         // Opened for writing too, so that it does not read as ended before guestfish has opened it.
         let fifo = pipe::OpenOptions::new().read_write(true).open_receiver(local);
         self.fifo = Some(fifo.map_err(failure)?);
-        self.is_transferring = true;
         Ok(())
     }
 
@@ -122,13 +127,13 @@ impl Guestfish {
             return Ok(Vec::new());
         };
         let (mut data, mut filled) = (vec![0; length], 0);
-        while filled < length && self.is_transferring {
+        while filled < length && self.awaits_reply {
             tokio::select! {
                 count = timeout(COMMAND_TIMEOUT, fifo.read(&mut data[filled..])) => {
                     filled += count.map_err(unresponsive)?.map_err(failure)?;
                 }
                 reply = self.replies.next() => {
-                    self.is_transferring = false;
+                    self.awaits_reply = false;
                     reply?;
                 }
             }
@@ -144,16 +149,15 @@ impl Guestfish {
         Ok(data)
     }
 
-    /// Makes a running transfer fail by closing its FIFO, and discards its reply.
+    /// Makes a running transfer fail by closing its FIFO, and discards the reply that is outstanding.
     async fn abort_transfer(&mut self) -> Result<(), BrowseError> {
-        if self.is_transferring {
+        if self.awaits_reply {
             // Until it has opened the FIFO, guestfish would wait forever for a reader.
             tolerate_failure(self.read(1).await)?;
         }
         self.fifo = None;
-        if std::mem::take(&mut self.is_transferring) {
-            let reply = timeout(COMMAND_TIMEOUT, self.replies.next()).await;
-            tolerate_failure(reply.map_err(unresponsive)?)?;
+        if self.awaits_reply {
+            tolerate_failure(self.reply_within(COMMAND_TIMEOUT).await)?;
         }
         Ok(())
     }
@@ -162,7 +166,10 @@ impl Guestfish {
         let line = command_line(command, arguments)?;
         self.abort_transfer().await?;
         let script = format!("{line}\necho {}", self.replies.marker);
-        match self.input.write_all(script.as_bytes()).await {
+        let written = self.input.write_all(script.as_bytes()).await;
+        self.awaits_reply = true;
+
+        match written {
             // guestfish has exited, and the reply says why.
             Err(err) if err.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             written => written.map_err(failure),
@@ -282,6 +289,18 @@ mod tests {
         assert!(matches!(missing, Err(BrowseError::Read { reason }) if reason == "lstatns: No such file"));
         let lost = parse("*stdin*:4: libguestfs: error: appliance closed the connection unexpectedly.\n");
         assert!(matches!(lost, Err(BrowseError::Appliance { .. })));
+    }
+
+    #[tokio::test]
+    async fn reply_to_a_cancelled_command_is_discarded() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut echo = Command::new("sh");
+        let script = r#"while read -r line && read -r _ marker; do echo "x$line"; echo "$marker"; done"#;
+        echo.args(["-c", script]);
+        let mut shell = Guestfish::spawn(echo, dir.path().join("fifo")).unwrap();
+
+        shell.send("first", &[]).await.unwrap();
+        assert_eq!(shell.run("second", &[]).await.unwrap(), b"x-second");
     }
 
     #[tokio::test]

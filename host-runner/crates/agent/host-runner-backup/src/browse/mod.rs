@@ -1,4 +1,4 @@
-//! Browses the files in a backup.
+//! Browses the files in a backup, and [restores](file_restore) single ones.
 //!
 //! A session [serves](served) the backup's disks to a libguestfs appliance, so that only a throwaway VM parses
 //! partition tables and file systems, and only what it reads is fetched. Nothing is persisted: the appliance dies with
@@ -7,6 +7,7 @@
 mod appliance;
 mod directory;
 mod error;
+mod file_restore;
 mod guestfish;
 mod path;
 mod reader;
@@ -17,9 +18,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use api::client::{Client, LocalConnector};
 use api::{
-    BackupDownload, BackupListing, BackupListingQuery, BackupSession, BackupVolume, OpenBackup,
-    StartBackupDownload, TaskKind, TaskState, TaskStepKind,
+    BackupDownload, BackupListing, BackupListingQuery, BackupSession, BackupVolume, FileRestore, OpenBackup,
+    RestoreBackupFile, StartBackupDownload, TaskKind, TaskState, TaskStepKind, Timestamp,
 };
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
@@ -34,7 +36,8 @@ use self::served::ServedBackup;
 use super::reading::BackupContents;
 use super::restic::ResticRepository;
 use super::{BackupError, BackupManager, lock};
-use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
+use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec, requester};
+use crate::sys::paths::AgentPaths;
 
 /// Each session takes a VM.
 const SESSIONS_MAX: usize = 2;
@@ -47,6 +50,8 @@ const APPLIANCE_CACHE_DIR: &str = "backups-appliance";
 #[derive(Debug)]
 pub struct BackupBrowser {
     backups: Arc<BackupManager>,
+    /// Reaches the guests of this host as those of any other.
+    local_client: Client,
     sessions: Mutex<HashMap<Uuid, Arc<Session>>>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -72,6 +77,8 @@ enum Request {
     StartDownload(StartBackupDownload, Reply<BackupDownload>),
     Read(Uuid, u64, Reply<Bytes>),
     EndDownload(Uuid, Reply<()>),
+    /// With its requester.
+    Restore(RestoreBackupFile, Option<String>, Reply<FileRestore>),
 }
 
 /// The backup that a session opens.
@@ -79,12 +86,24 @@ enum Request {
 struct Source {
     repository: ResticRepository,
     backup: String,
+    instance: Uuid,
+    /// The name that the instance had then.
+    name: String,
+    taken_at: Timestamp,
 }
 
 impl BackupBrowser {
-    pub fn new(backups: &Arc<BackupManager>, tasks: &TaskTracker, stop: &CancellationToken) -> Arc<Self> {
+    pub fn new(
+        paths: &AgentPaths,
+        backups: &Arc<BackupManager>,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Arc<Self> {
+        let socket = paths.socket.clone();
+
         Arc::new(Self {
             backups: Arc::clone(backups),
+            local_client: Client::new(Arc::new(LocalConnector { socket })),
             sessions: Mutex::default(),
             tasks: tasks.clone(),
             stop: stop.clone(),
@@ -143,7 +162,7 @@ impl BackupBrowser {
         })
     }
 
-    /// Ends a session once its downloads have ended, since a page cannot tell when its browser has finished one.
+    /// Ends a session once its restore and its downloads have ended, since a page cannot tell when its browser has finished one.
     /// Does nothing if the session does not exist.
     pub fn close(&self, id: Uuid) {
         if let Ok(session) = self.find(id) {
@@ -183,6 +202,12 @@ impl BackupBrowser {
             Err(BrowseError::SessionNotFound) => Ok(()),
             result => result,
         }
+    }
+
+    /// Starts the task that restores a file or folder into the backup's instance.
+    pub async fn restore(&self, id: Uuid, request: RestoreBackupFile) -> Result<FileRestore, BrowseError> {
+        self.request(id, |reply| Request::Restore(request, requester::current(), reply))
+            .await
     }
 
     async fn request<T>(
@@ -236,6 +261,9 @@ impl BackupBrowser {
         let source = Source {
             repository,
             backup: found.id,
+            instance: found.instance,
+            name: found.name,
+            taken_at: found.taken_at,
         };
         Ok((source, spec))
     }
@@ -270,6 +298,15 @@ impl BackupBrowser {
                 Request::EndDownload(download, reply) => {
                     reader.end_download(download);
                     respond(reply, Ok(()))
+                }
+                Request::Restore(request, requester, reply) => {
+                    let restore = self.run_restore(&mut reader, &source, &request, requester, reply);
+                    // A request that follows the end of the task must not be refused.
+                    tokio::select! {
+                        biased;
+                        is_usable = Box::pin(restore) => is_usable,
+                        () = refuse_as_busy(&mut queue) => false,
+                    }
                 }
             };
             if !is_usable {
@@ -316,21 +353,38 @@ async fn next_request(
     }
 }
 
+/// Answers requests while a restore occupies the appliance.
+async fn refuse_as_busy(queue: &mut mpsc::Receiver<Request>) {
+    while let Some(request) = queue.recv().await {
+        match request {
+            Request::List(_, reply) => respond(reply, Err(BrowseError::Busy)),
+            Request::StartDownload(_, reply) => respond(reply, Err(BrowseError::Busy)),
+            Request::Read(_, _, reply) => respond(reply, Err(BrowseError::Busy)),
+            // A restore starts only when all downloads have finished or are abandoned.
+            Request::EndDownload(_, reply) => respond(reply, Ok(())),
+            Request::Restore(_, _, reply) => respond(reply, Err(BrowseError::Busy)),
+        };
+    }
+}
+
 fn task_key(session: Uuid) -> TaskKey {
     TaskKey::for_id(TaskKind::BackupBrowse, session)
 }
 
 /// Sends a result, and returns whether the appliance is still usable.
 fn respond<T>(reply: Reply<T>, result: Result<T, BrowseError>) -> bool {
-    let is_usable = if let Err(BrowseError::Appliance { reason }) = &result {
-        tracing::warn!(reason, "closing a backup whose appliance has failed");
-        false
-    } else {
-        true
-    };
+    let is_usable = keeps_appliance(&result);
     // The client may have disconnected.
     let _sent = reply.send(result);
     is_usable
+}
+
+fn keeps_appliance<T>(result: &Result<T, BrowseError>) -> bool {
+    let Err(BrowseError::Appliance { reason }) = result else {
+        return true;
+    };
+    tracing::warn!(reason, "closing a backup whose appliance has failed");
+    false
 }
 
 #[cfg(test)]

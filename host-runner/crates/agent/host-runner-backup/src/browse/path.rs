@@ -29,6 +29,37 @@ impl GuestPath {
         Ok(Self { names })
     }
 
+    /// Parses a path as a guest writes it.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let names = bytes.strip_prefix(b"/")?.split(|byte| *byte == b'/');
+        let names = names.filter(|name| !name.is_empty());
+        let names = names.map(|name| is_valid_name(name).then(|| name.to_vec()));
+        Some(Self {
+            names: names.collect::<Option<_>>()?,
+        })
+    }
+
+    /// Reverses [`from_bytes`](Self::from_bytes).
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.below(if self.names.is_empty() { "/" } else { "" })
+    }
+
+    pub fn names(&self) -> &[Vec<u8>] {
+        &self.names
+    }
+
+    /// Returns the folder and the last name, or `None` for the root.
+    pub fn split_last(mut self) -> Option<(Self, Vec<u8>)> {
+        let name = self.names.pop()?;
+        Some((self, name))
+    }
+
+    /// Appends some of another path's [`names`](Self::names).
+    pub fn join_all(mut self, names: &[Vec<u8>]) -> Self {
+        self.names.extend_from_slice(names);
+        self
+    }
+
     /// Appends a name for which [`is_valid_name`] holds.
     pub fn join(&self, name: &[u8]) -> Self {
         let mut path = self.clone();

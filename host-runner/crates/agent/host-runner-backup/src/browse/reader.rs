@@ -188,20 +188,19 @@ impl BackupReader {
         self.downloads.retain(|download| download.id != id);
     }
 
-    async fn start_archive(&mut self, path: &[u8]) -> Result<Content, BrowseError> {
+    /// Returns the appliance for work that occupies it. Fails while any download is being read.
+    pub fn claim_exclusively(&mut self) -> Result<&mut Guestfish, BrowseError> {
+        self.claim_appliance()?;
+
         let now = Instant::now();
         if self.downloads.iter().any(|download| download.is_active(now)) {
             return Err(BrowseError::Busy);
         }
-        // libguestfs loses a newline when it passes the path to tar, which would then archive another directory.
-        if path.contains(&b'\n') {
-            return Err(BrowseError::InvalidPath {
-                rule: "of an archive cannot contain a line break; download a folder above it instead",
-            });
-        }
-        self.shell
-            .start_transfer("tar-out", path, &[b"numericowner:true"])
-            .await?;
+        Ok(&mut self.shell)
+    }
+
+    async fn start_archive(&mut self, path: &[u8]) -> Result<Content, BrowseError> {
+        start_tar(self.claim_exclusively()?, path).await?;
         Ok(Content::Archive {
             end: 0,
             previous: Bytes::new(),
@@ -219,7 +218,7 @@ impl BackupReader {
         Ok(())
     }
 
-    fn mount_point(&self, name: &str) -> Result<String, BrowseError> {
+    pub fn mount_point(&self, name: &str) -> Result<String, BrowseError> {
         let mut listed = self.volumes.iter();
         let index = listed.position(|volume| volume.name == name && volume.obstacle.is_none());
         index
@@ -230,7 +229,24 @@ impl BackupReader {
     }
 }
 
-async fn read_file(shell: &mut Guestfish, path: &[u8], at: u64, size: u64) -> Result<Bytes, BrowseError> {
+/// Starts the transfer of a folder's content as a tar archive.
+pub async fn start_tar(shell: &mut Guestfish, folder: &[u8]) -> Result<(), BrowseError> {
+    // libguestfs loses a line break when it passes the path to tar, which would then archive another folder. It
+    // resolves that path outside the root of the volumes, so the link to the folder is relative.
+    let mut path = folder.to_vec();
+    if folder.contains(&b'\n') {
+        path = format!("/link-{}", Uuid::now_v7()).into_bytes();
+        let target = folder.strip_prefix(b"/").unwrap_or(folder);
+        shell.run("ln-s", &[target, &path]).await?;
+    }
+
+    shell
+        .start_transfer("tar-out", &path, &[b"numericowner:true"])
+        .await
+}
+
+/// Returns the chunk at the offset `at` of a file that has `size` bytes.
+pub async fn read_file(shell: &mut Guestfish, path: &[u8], at: u64, size: u64) -> Result<Bytes, BrowseError> {
     let length = usize::try_from(size.saturating_sub(at))
         .map_or(BACKUP_CHUNK_BYTES, |rest| rest.min(BACKUP_CHUNK_BYTES));
     if length == 0 {

@@ -67,6 +67,11 @@ pub async fn mount_all(shell: &mut Guestfish) -> Result<Vec<BackupVolume>, Brows
     Ok(volumes)
 }
 
+/// Returns the UUID of a volume's file system, or an empty text.
+pub async fn uuid(shell: &mut Guestfish, volume: &str) -> Result<String, BrowseError> {
+    property(shell, "vfs-uuid", &format!("/dev/{volume}")).await
+}
+
 async fn list(shell: &mut Guestfish, command: &'static str) -> Result<Vec<String>, BrowseError> {
     let output = tolerate_failure(shell.run(command, &[]).await)?.unwrap_or_default();
     let devices = output

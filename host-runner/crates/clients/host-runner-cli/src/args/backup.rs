@@ -6,7 +6,7 @@ use clap::builder::Resettable;
 use clap::{ArgGroup, Args, Id, Subcommand};
 
 use super::backup_job::{BackupSettingsArgs, BackupTargetArg};
-use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
+use super::{ConfirmArgs, JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
 
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
@@ -134,6 +134,9 @@ pub enum BackupCommand {
     /// Save files from a backup; a folder is saved as a tar archive
     #[command(after_long_help = include_str!("topics/backup_fetch.txt"))]
     Fetch(BackupFetchArgs),
+    /// Restore a file or folder from a backup into its running instance
+    #[command(after_long_help = include_str!("topics/backup_restore_file.txt"))]
+    RestoreFile(FileRestoreArgs),
     /// Test that backups can be restored and boot
     Test {
         #[command(subcommand)]
@@ -298,6 +301,32 @@ pub struct BackupFilesArgs {
     /// Print JSON (the volumes or the entries)
     #[arg(long)]
     pub json: bool,
+}
+
+/// Options of `backup restore-file`.
+#[derive(Debug, Args)]
+pub struct FileRestoreArgs {
+    #[command(flatten)]
+    pub backup: BackupChoiceArgs,
+
+    /// Volume, as `backup files` prints it
+    #[arg(value_name = "VOLUME")]
+    pub volume: String,
+
+    /// File or folder, as `backup files` prints it
+    #[arg(value_name = "PATH")]
+    pub path: String,
+
+    /// Folder in the guest to restore it into, instead of the one in which it was
+    #[arg(long, value_name = "DIR")]
+    pub to: Option<String>,
+
+    /// Overwrite the present file; a present folder is kept under another name
+    #[arg(long)]
+    pub replace: bool,
+
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
 }
 
 /// Options of `backup fetch`.

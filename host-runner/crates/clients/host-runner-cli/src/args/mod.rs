@@ -79,7 +79,7 @@ use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 pub use app::{AppApplyArgs, AppCommand, ProjectArgs};
 pub use backup::{
     BackupChoiceArgs, BackupCommand, BackupExpiryArgs, BackupFetchArgs, BackupFilesArgs, BackupListArgs,
-    BackupRestoreArgs, BackupSourceArgs, PoolRestoreArgs, RestoreScopeArg,
+    BackupRestoreArgs, BackupSourceArgs, FileRestoreArgs, PoolRestoreArgs, RestoreScopeArg,
 };
 pub use backup_job::{
     BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg,

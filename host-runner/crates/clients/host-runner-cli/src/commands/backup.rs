@@ -37,6 +37,7 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
         BackupCommand::Job { command } => Box::pin(backup_job::run(common, command)).await?,
         BackupCommand::Files(args) => Box::pin(backup_files::list(common, &args)).await?,
         BackupCommand::Fetch(args) => Box::pin(backup_files::save(common, &args)).await?,
+        BackupCommand::RestoreFile(args) => Box::pin(backup_files::restore(common, &args)).await?,
         BackupCommand::List(args) => Box::pin(backup_restore::list(common, &args)).await?,
         BackupCommand::Pin(args) => Box::pin(backup_retention::pin(common, &args, true)).await?,
         BackupCommand::Unpin(args) => Box::pin(backup_retention::pin(common, &args, false)).await?,

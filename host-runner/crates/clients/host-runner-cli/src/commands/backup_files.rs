@@ -1,11 +1,11 @@
-//! `backup files` and `backup fetch`: list the files in a backup, and save them.
+//! `backup files`, `backup fetch` and `backup restore-file`: list the files in a backup, save them, and restore them.
 
 use std::time::Duration;
 
 use api::client::BackupSave;
 use api::{
-    ApiError, BackupEntry, BackupListingQuery, BackupLocation, BackupVolume, ErrorCode, Mib, OpenBackup,
-    StartBackupDownload, TaskState,
+    ApiError, BackupEntry, BackupListingQuery, BackupLocation, BackupVolume, ErrorCode, FileRestore, Mib,
+    OpenBackup, RestoreBackupFile, StartBackupDownload, TaskState,
 };
 use uuid::Uuid;
 
@@ -13,8 +13,9 @@ use super::client::{AgentClient, RequestError};
 use super::formatting::sanitize_line;
 use super::table::{Align, Table};
 use super::task::wire_name;
+use super::wait::Waiter;
 use super::{CommandError, backup_restore, print, print_notice};
-use crate::args::{BackupChoiceArgs, BackupFetchArgs, BackupFilesArgs, CommonArgs};
+use crate::args::{BackupChoiceArgs, BackupFetchArgs, BackupFilesArgs, CommonArgs, FileRestoreArgs};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Progress is reported in steps of this many percent.
@@ -32,6 +33,49 @@ pub(super) async fn save(common: &CommonArgs, args: &BackupFetchArgs) -> Result<
     let result = Box::pin(fetch(&session, args)).await;
     session.close().await;
     result
+}
+
+pub(super) async fn restore(common: &CommonArgs, args: &FileRestoreArgs) -> Result<(), CommandError> {
+    let session = Box::pin(Session::open(common, &args.backup)).await?;
+    let started = Box::pin(start_restore(&session, args)).await;
+    // The host keeps the backup open until the restore has ended.
+    session.close().await;
+
+    let FileRestore { task, destination } = started?;
+    let waiter = Waiter::new(args.limit.timeout);
+    let interrupted = || {
+        let message = format!(
+            "the restore continues; `millpondctl task cancel {}` stops it",
+            task.id
+        );
+        RequestError::Failed(ApiError::new(ErrorCode::Cancelled, message))
+    };
+    let ended = tokio::select! {
+        result = Box::pin(waiter.task(&session.agent, task.id)) => result,
+        Ok(()) = tokio::signal::ctrl_c() => Err(interrupted()),
+    };
+    ended?;
+    Ok(print(&sanitize_line(&destination))?)
+}
+
+async fn start_restore(session: &Session, args: &FileRestoreArgs) -> Result<FileRestore, RequestError> {
+    let agent = &session.agent;
+    let host = agent.fetch_info().await?;
+    host.check_file_restore(agent.host_name())
+        .map_err(RequestError::Failed)?;
+    unless_interrupted(session.wait_until_open()).await?;
+
+    let request = RestoreBackupFile {
+        volume: args.volume.clone(),
+        path: args.path.clone(),
+        folder: args.to.clone(),
+        replace: args.replace,
+    };
+    let started = agent
+        .client
+        .restore_backup_file(&agent.context, session.id, &request)
+        .await;
+    started.map_err(|err| agent.wrap_error(err))
 }
 
 async fn files(session: &Session, args: &BackupFilesArgs) -> Result<(), CommandError> {

@@ -90,6 +90,8 @@ pub enum AuditAction {
     BackupBrowse,
     /// Download a file or a folder from a backup.
     BackupDownload,
+    /// Restore a file or a folder from a backup into its instance.
+    BackupFileRestore,
     /// Check the backup repository.
     BackupsCheck,
     /// Remove damaged backups.

@@ -185,6 +185,32 @@ pub struct BackupChunk {
     pub at: u64,
 }
 
+/// Body of `POST /v1/backup-sessions/{id}/restores`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct RestoreBackupFile {
+    /// Name of the volume.
+    pub volume: String,
+    /// Absolute path of a regular file, a symbolic link or a directory within the volume.
+    pub path: String,
+    /// Absolute path of the guest's directory that receives it. By default, the one in which it was.
+    #[serde(default)]
+    pub folder: Option<String>,
+    /// Whether it replaces what has its name. A replaced directory is kept as `NAME.replaced-TIME`. Otherwise, if its
+    /// name is taken, it gets one with the time of the backup.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub replace: bool,
+}
+
+/// The restore of a file or a directory that a host has accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct FileRestore {
+    /// The task that carries it out.
+    pub task: Task,
+    /// The path that the result will have in the guest.
+    pub destination: String,
+}
+
 /// How far a download has come on its way to a local folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 pub struct BackupSaveProgress {

@@ -93,8 +93,8 @@ pub use backup::{
 };
 pub use backup_files::{
     BACKUP_CHUNK_BYTES, BackupChunk, BackupDownload, BackupEntry, BackupEntryKind, BackupListing,
-    BackupListingQuery, BackupSaveProgress, BackupSession, BackupVolume, OpenBackup, StartBackupDownload,
-    VolumeObstacle,
+    BackupListingQuery, BackupSaveProgress, BackupSession, BackupVolume, FileRestore, OpenBackup,
+    RestoreBackupFile, StartBackupDownload, VolumeObstacle,
 };
 pub use backup_job::{
     BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupJob,

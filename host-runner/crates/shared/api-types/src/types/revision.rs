@@ -89,6 +89,18 @@ impl HostInfo {
         Err(version_mismatch(name, "backup", message))
     }
 
+    /// Refuses to restore a file into an instance, on the host that reads the backup and on that of the instance.
+    pub fn check_file_restore(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!(
+            "cannot restore a file into an instance; upgrade the agent on {name}, or download the file"
+        );
+        Err(version_mismatch(name, "file_restore", message))
+    }
+
     /// Returns whether the agent can carry out a batch that changes these hosts.
     pub fn can_run_batch(&self, mut hosts: impl Iterator<Item = Uuid>) -> bool {
         let peers = self.links.as_ref().map_or(&[][..], |network| &network.machines);

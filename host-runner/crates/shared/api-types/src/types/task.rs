@@ -45,6 +45,8 @@ pub enum TaskKind {
     Restore,
     /// Open a backup to browse its files.
     BackupBrowse,
+    /// Restore a file or a folder into a running instance. The task is on the host that reads the backup.
+    FileRestore,
     /// Copy the backups of a job to its off-site target.
     OffsiteCopy,
     /// Restore an instance's newest backup, boot it without a network, and discard it.
@@ -135,6 +137,10 @@ pub enum TaskStepKind {
     Import,
     /// Start the temporary VM that reads the file systems of a backup.
     StartAppliance,
+    /// Copy restored files into a guest.
+    CopyFiles,
+    /// Flush restored files in a guest, and give them their name.
+    PlaceFiles,
     /// Take a snapshot of the disks.
     Snapshot,
     /// Copy disk data.
@@ -193,7 +199,8 @@ pub enum TaskStepKind {
 pub struct TaskStep {
     /// The work that the step does.
     pub kind: TaskStepKind,
-    /// Name of the instance, host, user or image, for a step of a plan, a rolling update or a batch.
+    /// Name of the instance, host, user or image, for a step of a plan, a rolling update or a batch. For a file
+    /// restore, the path in the guest.
     pub subject: Option<String>,
     /// State of the step.
     pub state: TaskState,

@@ -2353,7 +2353,7 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200, 404;
         }
 
-        /// Closes a session once its downloads have ended. Succeeds if it does not exist.
+        /// Closes a session once its restore and its downloads have ended. Succeeds if it does not exist.
         CLOSE_BACKUP_SESSION: DELETE "/v1/backup-sessions/{id}" (id: Uuid = "Session ID") -> () {
             client: close_backup_session "close a backup";
             responses: 204 "The session is being closed";
@@ -2392,6 +2392,19 @@ macro_rules! tables { ($expand:ident) => {
             client: end_backup_download "end a download";
             with: timeout(BACKUP_SESSION_TIMEOUT);
             responses: 204 "The download has ended";
+        }
+
+        /// Starts restoring a file, a symbolic link or a directory into the backup's instance, on whichever host it runs.
+        ///
+        /// The result keeps its owner, mode and modification time, and gets its name only when it is complete. Until
+        /// the task has ended, the session stays open and refuses listings, downloads and other restores.
+        RESTORE_BACKUP_FILE: POST "/v1/backup-sessions/{id}/restores"
+            (id: Uuid = "Session ID") body(&RestoreBackupFile) -> FileRestore {
+            client: restore_backup_file "restore a file";
+            with: audit(AuditAction::BackupFileRestore), timeout(BACKUP_SESSION_TIMEOUT);
+            responses: 202, 404 "The session has ended",
+                409 "The file cannot be read, the guest cannot take it, or the session is busy",
+                422 "The volume or a path is invalid";
         }
 
         /// Returns an encrypted file, or a listing, of a backup repository that this host stores for another.

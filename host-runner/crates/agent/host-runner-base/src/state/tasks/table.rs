@@ -231,6 +231,9 @@ impl TaskEntry {
                 TaskKind::InstanceEdit => {
                     (task.steps.last()).is_none_or(|step| step.kind != TaskStepKind::ApplyEdit)
                 }
+                TaskKind::FileRestore => {
+                    (task.steps.last()).is_none_or(|step| step.kind != TaskStepKind::PlaceFiles)
+                }
                 TaskKind::PoolMove => !is_handing_over,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
