@@ -112,6 +112,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'disk_too_small',
   'domain.port_taken',
   'evacuation_incomplete',
+  'file_restore',
   'guarded',
   'has_images',
   'has_scripts',

@@ -1,6 +1,16 @@
 // The commands of the scripted platform that browse a backup.
 
-import type { BackupDownload, BackupEntry, BackupListing, BackupSaveProgress, BackupSession, BackupVolume, Command } from '../../api/generated/contract';
+import type {
+  BackupDownload,
+  BackupEntry,
+  BackupListing,
+  BackupSaveProgress,
+  BackupSession,
+  BackupVolume,
+  Command,
+  FileRestore,
+  Task,
+} from '../../api/generated/contract';
 import { buildTask } from './tasks';
 
 type BackupFilesCommand = Extract<Command, { name: `backup_${'session' | 'download'}_${string}` }>;
@@ -39,12 +49,19 @@ const ENTRIES = [
   buildEntry('/etc', '报告 100%.txt', { kind: 'file', size_bytes: 5_400_000 }),
 ];
 
+/** The task that every restore of a file starts as. */
+export function buildFileRestoreTask(fields: Partial<Task> = {}): Task {
+  return buildTask(901, { ...TASK, kind: 'file_restore', percent: 40, steps: [{ kind: 'copy_files', subject: '/etc', state: 'running' }], ...fields }, 0);
+}
+
 export function isBackupFilesCommand(command: Command): command is BackupFilesCommand {
   return /^backup_(?:session|download)_/.test(command.name);
 }
 
 /** A backup opens at the first poll. A file is saved in one step, and an archive never ends. */
-export function handleBackupFilesCommand(command: BackupFilesCommand): BackupSession | BackupListing | BackupDownload | Promise<BackupSaveProgress> | null {
+export function handleBackupFilesCommand(
+  command: BackupFilesCommand,
+): BackupSession | BackupListing | BackupDownload | FileRestore | Promise<BackupSaveProgress> | null {
   switch (command.name) {
     case 'backup_session_open':
       return { task: buildTask(900, { ...TASK, percent: 40, steps: [{ kind: 'copy_disks', subject: null, state: 'running' }] }, 0), volumes: [] };
@@ -71,6 +88,8 @@ export function handleBackupFilesCommand(command: BackupFilesCommand): BackupSes
         setTimeout(() => resolve({ received_bytes: size ?? GIB, path: size === null ? null : `/home/ada/Downloads/${name}` }), STEP_MS),
       );
     }
+    case 'backup_session_restore':
+      return { task: buildFileRestoreTask(), destination: command.args.request.path };
     case 'backup_session_close':
     case 'backup_download_discard':
       return null;

@@ -639,6 +639,11 @@ commands! { |app, context|
     BackupDownloadDiscard { session: BackupSessionRef, download: api::BackupDownload } -> (), read().on(session.host)
         => backup_files::discard(app, context, session, download).await?;
 
+    /// Starts restoring a file or a directory into the backup's instance.
+    BackupSessionRestore { session: BackupSessionRef, request: api::RestoreBackupFile }
+        -> api::FileRestore, write().on(session.host)
+        => backup_files::restore(app, context, session, &request).await?;
+
     /// Starts exporting an instance to a folder on this computer.
     ExportStart { host: Uuid, target: ExportTarget, request: api::StartExport } -> (), read().on_desktop().on(*host)
         => export::start(app, context, host, &target, &request).await?;

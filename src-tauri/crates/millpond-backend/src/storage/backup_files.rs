@@ -1,9 +1,9 @@
-//! Commands that browse a backup, and save its files to the Downloads folder of this computer.
+//! Commands that save the files of a backup to the Downloads folder of this computer, or restore them.
 //!
 //! The UI repeats a short step until a file is saved. The host and the folder hold all of the state.
 
 use api::client::{BackupSave, RequestContext};
-use api::{BackupDownload, BackupSaveProgress};
+use api::{BackupDownload, BackupSaveProgress, FileRestore, HostInfo, RestoreBackupFile};
 
 use crate::app::App;
 use crate::cluster::scheduling::export_dir;
@@ -30,6 +30,20 @@ pub(crate) async fn discard(
 ) -> Result<(), AppError> {
     let (client, save) = (app.hosts().client(session.host)?, save(app, session, download));
     save.discard(&client, context).await.map_err(AppError::Export)
+}
+
+/// Hands the restore of a file to the host that has opened the backup.
+pub(crate) async fn restore(
+    app: &App,
+    context: &RequestContext,
+    session: BackupSessionRef,
+    request: &RestoreBackupFile,
+) -> Result<FileRestore, AppError> {
+    app.check_agent(session.host, HostInfo::check_file_restore)?;
+
+    let client = app.hosts().client(session.host)?;
+    let started = client.restore_backup_file(context, session.id, request).await;
+    started.map_err(|err| app.agent_error(session.host, err))
 }
 
 fn save(app: &App, session: BackupSessionRef, download: BackupDownload) -> BackupSave {

@@ -1,8 +1,8 @@
-// Dialog that browses the files in a backup and downloads them.
+// Dialog that browses the files in a backup and downloads or restores them.
 
 import { useMemo, useState } from 'react';
 
-import type { ApiError, BackupSessionRef, BackupVolume, OpenBackup, Task } from '../../../api/generated/contract';
+import type { ApiError, BackupEntry, BackupSessionRef, BackupVolume, OpenBackup, Task } from '../../../api/generated/contract';
 import { formatDateTime } from '../../../domain/format';
 import { useI18n } from '../../../i18n/useI18n';
 import { Button } from '../../../primitives/Button';
@@ -14,6 +14,7 @@ import type { OpenDialog } from '../../../session/view';
 import styles from './BackupFiles.module.css';
 import { Breadcrumb, type Crumb } from './Breadcrumb';
 import { DownloadStatus } from './DownloadStatus';
+import { FileRestoreForm } from './FileRestoreForm';
 import { FolderTable } from './FolderTable';
 import { SessionError } from './SessionError';
 import { useBackupDownload } from './useBackupDownload';
@@ -77,6 +78,7 @@ function Browser({ session, volumes, onReopen }: { session: BackupSessionRef; vo
   const downloader = useBackupDownload(session);
   /** The root of a volume, then the folders down to the current one. Empty in the list of volumes. */
   const [trail, setTrail] = useState<readonly Crumb[]>([]);
+  const [toRestore, setToRestore] = useState<BackupEntry>();
   const [volume, folder] = [trail[0]?.name, trail.at(-1)];
   const { state, isBusy } = downloader;
   // The host reads nothing else while it streams an archive.
@@ -84,6 +86,12 @@ function Browser({ session, volumes, onReopen }: { session: BackupSessionRef; vo
   const goTo = (next: readonly Crumb[]) => {
     if (blockedReason === undefined) setTrail(next);
   };
+
+  // The host reads nothing else during a restore either, so its form takes the place of the folder.
+  if (toRestore && volume !== undefined) {
+    return <FileRestoreForm session={session} volume={volume} entry={toRestore} onBack={() => setToRestore(undefined)} onReopen={onReopen} />;
+  }
+
   return (
     <div className={styles.browser}>
       <Breadcrumb trail={trail} disabledReason={blockedReason} onChange={goTo} />
@@ -99,6 +107,7 @@ function Browser({ session, volumes, onReopen }: { session: BackupSessionRef; vo
           downloadDisabledReason={isBusy ? i18n.t('backup_files.busy') : undefined}
           onOpen={(entry) => goTo([...trail, entry])}
           onDownload={(path) => downloader.start({ volume, path })}
+          onRestore={setToRestore}
           onReopen={onReopen}
         />
       )}

@@ -21,11 +21,12 @@ interface FolderTableProps {
   downloadDisabledReason: string | undefined;
   onOpen: (folder: BackupEntry) => void;
   onDownload: (path: string) => void;
+  onRestore: (entry: BackupEntry) => void;
   onReopen: () => void;
 }
 
 /** The entries of one folder in a backup. */
-export function FolderTable({ session, volume, path, openDisabledReason, downloadDisabledReason, onOpen, onDownload, onReopen }: FolderTableProps) {
+export function FolderTable({ session, volume, path, openDisabledReason, downloadDisabledReason, onOpen, onDownload, onRestore, onReopen }: FolderTableProps) {
   const i18n = useI18n();
   const { entries, total, error, reload } = useFolder(session, volume, path);
   const [filter, setFilter] = useState('');
@@ -53,6 +54,22 @@ export function FolderTable({ session, volume, path, openDisabledReason, downloa
       {i18n.t('backup_files.download')}
     </Button>
   );
+  const restoreCell = (entry: BackupEntry) => (
+    <Button
+      small
+      aria-label={i18n.t('backup_files.restore.named', { name: entry.name })}
+      disabledReason={entry.kind === 'special' || entry.kind === 'unknown' ? i18n.t('backup_files.restore.unsupported') : downloadDisabledReason}
+      onClick={() => onRestore(entry)}
+    >
+      {i18n.t('backup_files.restore')}
+    </Button>
+  );
+  const actionsCell = (entry: BackupEntry) => (
+    <span className={styles.rowActions}>
+      {restoreCell(entry)}
+      {downloadCell(entry)}
+    </span>
+  );
   const columns: readonly Column<BackupEntry>[] = [
     { id: 'name', label: i18n.t('backup_files.column.name'), sortKey: ({ name }) => name, cell: nameCell },
     {
@@ -72,7 +89,7 @@ export function FolderTable({ session, volume, path, openDisabledReason, downloa
       sortKey: (entry) => entry.modified_at ?? '',
       cell: (entry) => (entry.modified_at === null ? '–' : formatDateTime(new Date(entry.modified_at), i18n.locale)),
     },
-    { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 104, align: 'end', cell: downloadCell },
+    { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 196, align: 'end', cell: actionsCell },
   ];
   const emptyKey = total === undefined ? 'backup_files.reading' : entries.length === 0 ? 'backup_files.empty' : 'backup_files.no_match';
   return (
