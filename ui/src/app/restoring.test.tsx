@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import './pages/InstancePage';
 import type { Instance } from '../api/generated/contract';
 import { findFailoverCleanups } from '../domain/failoverCleanup';
+import { poolFromSnapshot } from '../domain/pool';
 import { initI18n } from '../i18n';
 import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -45,6 +46,23 @@ it('explains a guest that waits for its target once', async () => {
   });
   expect(card.getByText(/The guest is paused, and continues by itself/)).toBeVisible();
   expect(screen.queryByText('The guest is paused.')).toBeNull();
+});
+
+it('still knows the replaced instance after its replacement was renamed', async () => {
+  const orphan = (number: number, name: string, time: string): Instance => ({
+    ...buildInstance({ number, host: 2, name: `${name}-before`, mib: 512, state: 'stopped', left_of: name }),
+    created_at: `2026-01-31T${time}Z`,
+  });
+  const [earlier, replaced, later] = [orphan(2, 'mail', '13:59:59'), orphan(3, 'shop', '14:00:02'), orphan(4, 'wiki', '14:05:00')];
+  await openInstance({
+    restoring: { target: 'vault', percent: 42 },
+    restored: { at: '2026-01-31T14:00:00Z', source: 'backup', name: 'c0ffee', data_at: '2026-01-31T02:00:00Z' },
+  });
+
+  const { hosts, instances } = session.pool.getState().pool;
+  const placed = [...[...instances.values()].flat(), earlier, later, replaced].map((instance) => ({ machine: fixtureId(2), instance }));
+  const [cleanup] = findFailoverCleanups(poolFromSnapshot({ version: 1, machines: [...hosts.values()], instances: placed }), 0);
+  expect(cleanup?.orphans).toEqual([earlier.id, later.id]);
 });
 
 it('advises keeping the replaced instance until the restore has ended', async () => {

@@ -14,7 +14,20 @@ export function disksReservedReason({ restoring, disk_move: diskMove }: Pick<Ins
 }
 
 /** Returns whether the instance that has replaced an orphan still lacks data, so that only the orphan is complete. */
-export function isReplacementRestoring(pool: Pool, { left_of: replaced }: Instance): boolean {
+export function isReplacementRestoring(pool: Pool, { id, left_of: replaced }: Instance): boolean {
   if (replaced === undefined) return false;
-  return [...pool.instances.values()].some((instances) => instances.some(({ spec, restoring }) => restoring && spec.name === replaced));
+
+  // The replacement can be renamed, and the orphan can migrate, so either link counts.
+  return [...pool.instances.values()].some((instances) =>
+    instances.some((instance) => instance.restoring && (instance.spec.name === replaced || findDisplaced(instance, instances)?.id === id)),
+  );
+}
+
+/** Returns the first orphan that a host has made since it opened an instance's backup, which a restore in place does at once. */
+function findDisplaced({ restored, rehearsal }: Instance, onSameHost: readonly Instance[]): Instance | undefined {
+  if (!restored || rehearsal) return undefined;
+
+  const delayMs = ({ created_at: createdAt }: Instance) => Date.parse(createdAt) - Date.parse(restored.at);
+  const later = onSameHost.filter((instance) => instance.left_of !== undefined && delayMs(instance) >= 0);
+  return later.sort((a, b) => delayMs(a) - delayMs(b))[0];
 }
