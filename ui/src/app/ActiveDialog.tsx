@@ -31,6 +31,8 @@ const TakeSnapshotDialog = onDemand(async () => (await import('../features/insta
 const SnapshotScheduleDialog = onDemand(async () => (await import('../features/instances/SnapshotScheduleDialog')).SnapshotScheduleDialog);
 const DeleteSnapshotDialog = onDemand(async () => (await import('../features/instances/DeleteSnapshotDialog')).DeleteSnapshotDialog);
 const CloneInstanceDialog = onDemand(async () => (await import('../features/instances/CloneInstanceDialog')).CloneInstanceDialog);
+const RehearseDialog = onDemand(async () => (await import('../features/rehearsals/RehearseDialog')).RehearseDialog);
+const ExtendRehearsalDialog = onDemand(async () => (await import('../features/rehearsals/ExtendRehearsalDialog')).ExtendRehearsalDialog);
 const RecycleBinDialog = onDemand(async () => (await import('../features/bulk-actions/RecycleBinDialog')).RecycleBinDialog);
 const RollbackDialog = onDemand(async () => (await import('../features/instances/RollbackDialog')).RollbackDialog);
 const PowerDialog = onDemand(async () => (await import('../features/hosts/PowerDialog')).PowerDialog);
@@ -262,6 +264,10 @@ function DialogOfKind() {
       return <RollbackDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'clone':
       return <CloneInstanceDialog id={dialog.id} snapshot={dialog.snapshot} />;
+    case 'rehearse':
+      return <RehearseDialog key={JSON.stringify(dialog)} ids={dialog.ids} point={dialog.point} />;
+    case 'extend_rehearsal':
+      return <ExtendRehearsalDialog key={dialog.rehearsal} rehearsal={dialog.rehearsal} />;
     case 'edit_instance':
       return <EditInstanceDialog id={dialog.id} subject={dialog.subject} />;
     case 'delete_disk':

@@ -42,6 +42,8 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
       return [i18n.t('attention.open.instance'), () => navigate({ page: 'instance', id: remedy.instance })];
     case 'migrate':
       return [i18n.t('migration.open'), () => openDialog({ kind: 'migrate', id: remedy.instance, to: undefined })];
+    case 'extend_rehearsal':
+      return [i18n.t('rehearsal.extend'), () => openDialog({ kind: 'extend_rehearsal', rehearsal: remedy.rehearsal })];
     case 'open_incident':
       return [i18n.t('incident.view'), () => navigate({ page: 'tasks', tab: 'incidents', subject: remedy.incident })];
     case 'open_service':

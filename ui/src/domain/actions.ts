@@ -3,6 +3,7 @@
 import type { Instance, InstanceAction, ConnectionState } from '../api/generated/contract';
 import { phaseOf, type Phase, type PhaseInput } from './lifecycle';
 import type { Message } from './message';
+import { sealedReason } from './rehearsal';
 
 /** Instance actions in display order. */
 export const INSTANCE_ACTIONS: readonly InstanceAction[] = ['start', 'stop', 'restart', 'force_stop', 'reset', 'delete'];
@@ -20,10 +21,11 @@ const ALLOWED_PHASES: Readonly<Record<InstanceAction, readonly Phase[]>> = {
 /** Returns the tooltip explaining why an action is disabled, or undefined if it is allowed. */
 export function actionDisabledReason(
   action: InstanceAction,
-  instance: PhaseInput & Partial<Pick<Instance, 'spec'>>,
+  instance: PhaseInput & Partial<Pick<Instance, 'spec' | 'rehearsal'>>,
   connection: Pick<ConnectionState, 'state'>,
 ): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
+  if (action === 'reset' && instance.rehearsal) return sealedReason(instance);
   if (action === 'reset' && instance.spec?.image === '') return { key: 'blocked.no_image' };
   const phase = phaseOf(instance);
   if (ALLOWED_PHASES[action].includes(phase)) return undefined;

@@ -31,6 +31,11 @@ export function canPreviewOutage({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;
 }
 
+/** Whether the host's agent can run a copy in a rehearsal. */
+export function canRehearse({ host }: PoolHost): boolean {
+  return (host?.api_revision ?? 0) >= REVISION_V0_5;
+}
+
 /** Whether the host's agent can make a storage the default in the request that creates it. */
 export function canCreateDefaultStorage({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;

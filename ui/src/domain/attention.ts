@@ -21,6 +21,7 @@ import { describeFailoverCapacity } from './plans';
 import { SECTION_FEATURES, type PlatformFeature } from './platformFeatures';
 import { countFailedInstances, NO_INSTANCES, type Pool } from './pool';
 import { describeOutcome, type ProtectionCheck, type UnannouncedLoss } from './protectionCheck';
+import { listCopies } from './rehearsal';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
 import { LOCAL_DISK } from './storageChoice';
@@ -38,6 +39,7 @@ export type Remedy =
   | { readonly kind: 'evacuate_disk'; readonly host: string; readonly storage: string }
   | { readonly kind: 'set_up_backups' | 'review_lost_instances' }
   | { readonly kind: 'open_instance' | 'migrate'; readonly instance: string }
+  | { readonly kind: 'extend_rehearsal'; readonly rehearsal: string }
   | { readonly kind: 'open_incident'; readonly incident: string }
   | { readonly kind: 'open_service'; readonly service: ServiceState }
   | { readonly kind: 'delete_orphans' | 'replicate'; readonly ids: readonly string[] }
@@ -370,9 +372,9 @@ function hostProblemAlerts(pool: Pool, host: PoolHost, i18n: I18n): Alert[] {
       canWait: false,
     }));
 
-  const reported = listHostProblems(host, i18n.locale);
   const instances = pool.instances.get(host.id) ?? NO_INSTANCES;
-  const ofInstances = reported.filter((problem) => INSTANCE_ALERTS.includes(problem.kind) && !isResolved(problem, instances));
+  const reported = listHostProblems(host, i18n.locale).filter((problem) => !isResolved(problem, instances));
+  const ofInstances = reported.filter((problem) => INSTANCE_ALERTS.includes(problem.kind));
   const problems = new Map([...lostStorage, ...urgentProblems(reported), ...ofInstances].map((problem) => [problem.id, problem]));
 
   return [...problems.values()].map((problem) => {
@@ -384,12 +386,12 @@ function hostProblemAlerts(pool: Pool, host: PoolHost, i18n: I18n): Alert[] {
       title: isShared ? i18n.format(title) : i18n.t('health.notification', { host: createHostNamer(i18n).title(host), problem: i18n.format(title) }),
       detail: formatProblemDetail(problem, i18n),
       ...(lines && { lines: lines.map(i18n.format) }),
-      remedies: hostProblemRemedies(problem, host),
+      remedies: hostProblemRemedies(pool, problem, host),
     };
   });
 }
 
-function hostProblemRemedies(problem: HostProblem, host: PoolHost): readonly Remedy[] {
+function hostProblemRemedies(pool: Pool, problem: HostProblem, host: PoolHost): readonly Remedy[] {
   if (problem.instance !== undefined) return [{ kind: 'open_instance', instance: problem.instance }];
 
   const { instanceToMigrate: instance } = problem;
@@ -401,6 +403,8 @@ function hostProblemRemedies(problem: HostProblem, host: PoolHost): readonly Rem
   }
 
   const direct = directRemedies(problem, host);
+  const [copy] = problem.rehearsal === undefined ? [] : listCopies(pool, problem.rehearsal);
+  if (copy) return [...direct, { kind: 'open_instance', instance: copy.id }];
   if (direct.length > 0) return direct;
 
   const page = PAGE_BY_PROBLEM[problem.title.key];
@@ -409,6 +413,7 @@ function hostProblemRemedies(problem: HostProblem, host: PoolHost): readonly Rem
 
 /** Returns the actions that are also offered on the host's own page. */
 export function directRemedies(problem: HostProblem, host: PoolHost): readonly Remedy[] {
+  if (problem.rehearsal !== undefined) return [{ kind: 'extend_rehearsal', rehearsal: problem.rehearsal }];
   if (problem.kind === 'changes_overruled') return [{ kind: 'dismiss_overruled_changes', host: host.id }];
   if (problem.kind === 'defaults_changed') return [{ kind: 'dismiss_upgrade_notice', host: host.id }];
   if (problem.id === 'lacks network' && host.host?.blocking_firewall) return [{ kind: 'allow_guest_traffic', host: host.id }];

@@ -86,9 +86,12 @@ function backupStateOf(
   return record?.taken_at === undefined ? 'pending' : 'succeeded';
 }
 
-/** The backup state of every instance in the pool. */
+/** The backup state of every instance in the pool, except the copies in a rehearsal, which have none. */
 export function listBackupCoverage(pool: Pick<Pool, 'hosts' | 'instances'>, reports: BackupReports): readonly BackupCoverage[] {
-  return [...pool.hosts.values()].flatMap((host) => (pool.instances.get(host.id) ?? NO_INSTANCES).map((instance) => backupCoverageOf(host, instance, reports)));
+  return [...pool.hosts.values()].flatMap((host) => {
+    const instances = (pool.instances.get(host.id) ?? NO_INSTANCES).filter(({ rehearsal }) => !rehearsal);
+    return instances.map((instance) => backupCoverageOf(host, instance, reports));
+  });
 }
 
 /**

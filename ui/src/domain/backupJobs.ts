@@ -101,8 +101,9 @@ export function runsOn({ host, target }: JobScope, agentId: string | undefined):
 }
 
 /** Whether a job backs up an instance while it is on `host`. The agent's rule is tested with the same `jobCoverage.cases.json`. */
-export function jobCovers(job: JobScope, host: PoolHost, { id, spec }: Instance): boolean {
-  return spec.disks.length > 0 && runsOn(job, host.host?.id) && isSelected(job.selection, id, spec.placement?.group ?? undefined);
+export function jobCovers(job: JobScope, host: PoolHost, { id, spec, rehearsal }: Instance): boolean {
+  const hasData = spec.disks.length > 0 && !rehearsal;
+  return hasData && runsOn(job, host.host?.id) && isSelected(job.selection, id, spec.placement?.group ?? undefined);
 }
 
 /** The instances of one host that a job backs up. */

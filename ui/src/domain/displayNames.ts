@@ -82,11 +82,14 @@ export function splitNameSuffix(name: string): readonly [string, string] {
 
 /**
  * An instance's label: its note (such as a student's name) if it has one, otherwise its name. A note in
- * `duplicateNotes` is ambiguous and is shown with the name. An orphan's note is ignored, because it describes the
- * original instance.
+ * `duplicateNotes` is ambiguous and is shown with the name. The note of an orphan or of a copy in a rehearsal is
+ * ignored, because it describes the original instance.
  */
-export function instanceLabel({ spec, left_of: leftOf }: Pick<Instance, 'spec' | 'left_of'>, duplicateNotes: readonly string[]): string {
-  if (spec.note === undefined || leftOf !== undefined) return spec.name;
+export function instanceLabel(
+  { spec, left_of: leftOf, rehearsal }: Pick<Instance, 'spec' | 'left_of' | 'rehearsal'>,
+  duplicateNotes: readonly string[],
+): string {
+  if (spec.note === undefined || leftOf !== undefined || rehearsal) return spec.name;
   return duplicateNotes.includes(spec.note) ? formatNameWithNote(spec) : spec.note;
 }
 

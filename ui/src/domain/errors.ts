@@ -102,6 +102,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
  * broken connection has no address.
  */
 const REASONS_WITHOUT_DETAILS: readonly string[] = [
+  'absent',
   'address_taken',
   'backup',
   'broken',
@@ -117,12 +118,15 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'has_images',
   'has_scripts',
   'image',
+  'is_copy',
+  'no_restore_point',
   'outdated_agent',
   'power.quorum',
   'power.dependants',
   'power.unprepared',
   'power.updating',
   'power.clock',
+  'rehearsal',
   'replica_is_last_copy',
   'retention',
   'rollback',

@@ -2,7 +2,7 @@
 
 import type { Instance, PoolHost, Problem } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
-import { formatDay, formatDuration, formatList } from './format';
+import { formatDateTime, formatDay, formatDuration, formatList } from './format';
 import type { ProblemKind } from './manual';
 import type { Message } from './message';
 import { describeFinding } from './physicalDisks';
@@ -33,6 +33,8 @@ export interface HostProblem {
   readonly instanceToStop?: string;
   /** Id of the instance whose migration would resolve the problem. */
   readonly instanceToMigrate?: string;
+  /** Id of the rehearsal whose extension would resolve the problem. */
+  readonly rehearsal?: string;
   /** The storages on a failing disk. */
   readonly storagesToEvacuate?: readonly string[];
 }
@@ -327,6 +329,14 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
         ...createProblem(`${kind} ${problem.id}`, { key: `problem.${problem.kind}`, values: { name: problem.name } }, { key: `problem.${problem.kind}.line` }),
         instance: problem.id,
       };
+    case 'rehearsal_expiring': {
+      const values = { name: problem.name, time: formatDateTime(new Date(problem.expires_at), locale) };
+      return {
+        ...createProblem(`${kind} ${problem.id}`, { key: 'problem.rehearsal_expiring', values }, { key: 'problem.rehearsal_expiring.line', values }),
+        isShared: true,
+        rehearsal: problem.id,
+      };
+    }
     case 'memory_shortage':
       return {
         ...createProblem(`${kind} ${problem.id}`, { key: 'problem.memory_shortage', values: { name: problem.name } }, { key: 'problem.memory_shortage.line' }),
@@ -372,7 +382,8 @@ export function urgentProblems(problems: readonly HostProblem[]): readonly HostP
 }
 
 /** Health is checked once a minute but instance state arrives immediately, so a reported problem may already be over. */
-export function isResolved({ kind, instance: id }: HostProblem, instances: readonly Instance[]): boolean {
+export function isResolved({ kind, instance: id, rehearsal }: HostProblem, instances: readonly Instance[]): boolean {
+  if (rehearsal !== undefined) return !instances.some((copy) => copy.rehearsal?.rehearsal === rehearsal && copy.rehearsal.is_expiring);
   if (id === undefined) return false;
   const instance = instances.find((candidate) => candidate.id === id);
   if (!instance) return true;

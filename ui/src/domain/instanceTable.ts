@@ -78,8 +78,8 @@ export function buildRows(pool: Pool, labels: RowLabels): readonly InstanceRowDa
         instance,
         host,
         name: instance.spec.name,
-        // An orphan's note describes the original instance, so it is hidden.
-        note: instance.left_of === undefined ? (instance.spec.note ?? '') : '',
+        // The note of an orphan or a copy describes the original instance, so it is hidden.
+        note: instance.left_of === undefined && !instance.rehearsal ? (instance.spec.note ?? '') : '',
         group: instance.spec.placement?.group ?? '',
         hostName,
         phase,

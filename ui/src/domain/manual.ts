@@ -131,6 +131,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
 
   instance_failed: 'troubleshooting.html#instances',
   restore_stalled: 'restore.html#while-the-data-arrives',
+  rehearsal_expiring: 'restore.html#rehearse-a-change',
   shutdown_overdue: 'instances.html#if-a-guest-does-not-shut-down',
   power_cut: 'updates.html#change-the-shutdown-timeout',
   names_unavailable: 'networking.html#when-a-name-does-not-answer',

@@ -9,6 +9,7 @@ import { totalDiskMib } from './limits';
 import { describeMissingClusterNetwork } from './clusterNetwork';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
+import { sealedReason } from './rehearsal';
 import { completeReplica } from './replicas';
 import { disksReservedReason } from './restoring';
 import { listStorageRooms } from './storageChoice';
@@ -155,6 +156,7 @@ export function isAtOrBoundFor(pool: Pool, instanceId: string, hostId: string): 
 /** Returns why an instance cannot migrate to any host, or undefined if it can. */
 export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, instance: Instance): Message | undefined {
   const { spec, state, moving: migration } = instance;
+  if (instance.rehearsal) return sealedReason(instance);
   if (host.link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
   const reserved = disksReservedReason(instance);

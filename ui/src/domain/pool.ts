@@ -3,7 +3,7 @@
 import type { Instance, PoolDelta, PoolHost, PoolSnapshot } from '../api/generated/contract';
 import { phaseOf } from './lifecycle';
 import { instanceLabel } from './displayNames';
-import { completeReplica } from './replicas';
+import { completeReplica, needsReplica } from './replicas';
 import { sumOwnDisks } from './storagePools';
 
 /** The indexed, immutable pool state. Updates share structure, so unchanged parts keep their identity. */
@@ -116,8 +116,8 @@ export function findInstance(pool: Pool, id: string): { readonly host: PoolHost;
 /** The names of all instance groups, sorted alphabetically. */
 export function listGroups(pool: Pick<Pool, 'instances'>): readonly string[] {
   const all = [...pool.instances.values()].flat();
-  // Service members are excluded: their group is managed by the service.
-  const standalone = all.filter(({ spec }) => spec.placement?.service === undefined);
+  // The group of a service or a rehearsal is not for other instances to join.
+  const standalone = all.filter(({ spec, rehearsal }) => spec.placement?.service === undefined && !rehearsal);
   return [...new Set(standalone.flatMap(({ spec }) => spec.placement?.group ?? []))].sort();
 }
 
@@ -144,7 +144,9 @@ function memoizeByIdentity<Value, List extends object = readonly Instance[]>(com
   };
 }
 
-const notesOf = memoizeByIdentity((list) => list.flatMap(({ spec, left_of: leftOf }) => (leftOf === undefined ? (spec.note ?? []) : [])));
+const notesOf = memoizeByIdentity((list) =>
+  list.flatMap(({ spec, left_of: leftOf, rehearsal }) => (leftOf === undefined && !rehearsal ? (spec.note ?? []) : [])),
+);
 
 const findDuplicateNotes = memoizeByIdentity((instances: Pool['instances']) => {
   const visited = new Set<string>();
@@ -153,7 +155,7 @@ const findDuplicateNotes = memoizeByIdentity((instances: Pool['instances']) => {
   return [...duplicates];
 });
 
-/** The notes used by more than one instance. Orphans are ignored, because they are labelled by name. */
+/** The notes used by more than one instance. Orphans and copies in a rehearsal are ignored, because they are labelled by name. */
 export function listDuplicateNotes({ instances }: Pick<Pool, 'instances'>): readonly string[] {
   return findDuplicateNotes(instances);
 }
@@ -241,14 +243,9 @@ export function instancesFingerprint(pool: Pool, hostId: string): string {
 
 const fingerprintList = memoizeByIdentity((list) => list.map((instance) => `${instance.id}${instance.state}${String(instance.generation)}`).join(' '));
 
-const replicationCandidates = memoizeByIdentity((list) =>
-  list.filter(({ spec, left_of: leftOf }) => spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined),
-);
+const replicationCandidates = memoizeByIdentity((list) => list.filter(needsReplica));
 
-/**
- * The instances whose disks exist on one host only and would not survive its failure. Service members are excluded
- * because they are stateless or replicate to each other, and orphans because the original instance has failed over.
- */
+/** The instances that need a replica, but whose disks exist on one host only and would not survive its failure. */
 export function listUnreplicatedInstances(pool: Pick<Pool, 'instances' | 'hosts'>): readonly Instance[] {
   const agentIds = new Set([...pool.hosts.values()].map(({ host }) => host?.id));
   const isReplicated = (instance: Instance) => {

@@ -5,6 +5,7 @@ import type { I18n } from '../i18n/useI18n';
 import { hasPassthrough } from './hardware';
 import type { Message } from './message';
 import { isMigrating } from './migration';
+import { sealedReason } from './rehearsal';
 
 /** ID of the pool that has this computer, and that cannot be forgotten. */
 export const FIRST_POOL = '00000000-0000-0000-0000-000000000000';
@@ -42,6 +43,7 @@ export function templateForOtherPool({ name_prefix, spec }: InstanceRequest): Te
 
 /** Returns why an instance cannot move to another pool. Its host checks further conditions. */
 export function poolMoveDisabledReason(instance: Instance, link: PoolHost['link']): Message | undefined {
+  if (instance.rehearsal) return sealedReason(instance);
   if (link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(instance.moving)) return { key: 'migration.blocked.migrating' };
   if (instance.restoring) return { key: 'error.restore_incomplete' };

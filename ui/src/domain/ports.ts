@@ -11,6 +11,7 @@ import {
 } from '../api/generated/contract';
 import { hasPoolNic, hasStandardNics } from './hardware';
 import type { Message } from './message';
+import { sealedReason } from './rehearsal';
 
 /**
  * Who can reach an instance:
@@ -144,7 +145,9 @@ export function parsePortForwards(text: string): readonly PortForwardSpec[] | un
 }
 
 /** Returns why an instance's port forwards cannot be changed, or undefined if they can. */
-export function editPortsDisabledReason({ link }: PoolHost, { spec }: Instance): Message | undefined {
+export function editPortsDisabledReason({ link }: PoolHost, instance: Instance): Message | undefined {
+  const { spec } = instance;
+  if (instance.rehearsal) return sealedReason(instance);
   if (link.state !== 'connected') return { key: 'blocked.link' };
   if (!hasPoolNic(spec) && spec.ports.length === 0) return { key: 'port_forward.no_pool_nic' };
   return spec.placement?.service === undefined ? undefined : { key: 'port_forward.member' };

@@ -27,10 +27,17 @@ export interface ReplicationEntry {
   readonly state: 'disabled' | 'initial' | 'current' | 'late' | 'failing';
 }
 
-/** Lists the instances that are replicated or could be: those with a disk, other than service members and orphans. */
+/**
+ * Whether an instance has data that only a replica would keep available. Service members are stateless or replicate to
+ * each other, an orphan has been replaced, and a copy in a rehearsal is there to be discarded.
+ */
+export function needsReplica({ spec, left_of: leftOf, rehearsal }: Instance): boolean {
+  return spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined && !rehearsal;
+}
+
+/** Lists the instances that are replicated or need to be. */
 export function listReplicationEntries(pool: Pick<Pool, 'hosts' | 'instances'>): readonly ReplicationEntry[] {
-  const isEligible = ({ spec, copy, left_of: leftOf }: Instance) =>
-    copy !== undefined || (spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined);
+  const isEligible = (instance: Instance) => instance.copy !== undefined || needsReplica(instance);
   return [...pool.hosts.values()].flatMap((host) => {
     const lateNames = new Set(host.host?.health?.problems.flatMap((problem) => (problem.kind === 'replication_late' ? problem.instances : [])));
     return (pool.instances.get(host.id) ?? [])

@@ -88,6 +88,7 @@ function findObstacle(
   const destination = pool.hosts.get(destinationId);
   if (!destination) return 'simulation.left.machine_gone';
   if (source.id === destinationId) return 'simulation.left.there';
+  if (instance.rehearsal) return 'error.wrong_state.rehearsal';
   if (isMigrating(instance.moving)) return 'migration.blocked.migrating';
   if (instance.restoring) return 'error.restore_incomplete';
   if (instance.state === 'creating' || instance.state === 'deleting') return `blocked.${instance.state}`;

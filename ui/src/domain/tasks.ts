@@ -33,6 +33,7 @@ const BATCH_ACTIONS = [
   'reinstall',
   'restore',
   'clone',
+  'rehearse',
   'replicate',
   'reset_lab',
   'remove_user',

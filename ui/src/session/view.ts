@@ -127,6 +127,9 @@ export type OpenDialog =
   | { readonly kind: 'rollback' | 'delete_snapshot'; readonly id: string; readonly snapshot: string }
   /** Clone an instance, from its current state or from a snapshot. */
   | { readonly kind: 'clone'; readonly id: string; readonly snapshot: string | undefined }
+  /** Start a rehearsal. `point` preselects a restore point, which `host` has listed. */
+  | { readonly kind: 'rehearse'; readonly ids: readonly string[]; readonly point?: { readonly host: string; readonly takenAt: string } }
+  | { readonly kind: 'extend_rehearsal'; readonly rehearsal: string }
   /** Migrate an instance. `to` preselects the destination, such as the host that it was dropped on. */
   | { readonly kind: 'migrate'; readonly id: string; readonly to: string | undefined }
   /** Move an instance to another pool. */

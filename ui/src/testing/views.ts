@@ -470,6 +470,20 @@ export const VIEWS: Readonly<Record<string, View>> = {
       return showDialog(session, { kind: 'recovery_key', host, key, problem: undefined, others: [{ machine: otherHost, error: null }] });
     },
   },
+  'pool with a rehearsal': { scene: 'rehearsal' },
+  rehearse: {
+    scene: 'rehearsal',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'rehearse', ids: [findInstanceId(session, 'web'), findInstanceId(session, 'db')] });
+      await waitForElement('dialog dl');
+    },
+  },
+  'copy in a rehearsal': { scene: 'rehearsal', open: ({ session }) => selectInstance(session, 'mail-rehearsal', 'overview') },
+  'extend a rehearsal': { scene: 'rehearsal', open: ({ session }) => showDialog(session, { kind: 'extend_rehearsal', rehearsal: fixtureId(5000) }) },
+  'discard a rehearsal': {
+    scene: 'rehearsal',
+    open: ({ session }) => showDialog(session, { kind: 'bulk_action', action: 'delete', ids: [findInstanceId(session, 'mail-rehearsal')] }),
+  },
   'restore an instance': { scene: 'storages', open: ({ session }) => showRestoreForm(session) },
   'restore a pool': {
     scene: 'storages',

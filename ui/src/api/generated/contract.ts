@@ -261,7 +261,7 @@ id: string,
 /**
  * If absent, the best host is chosen.
  */
-machine: string | null, request: InstanceRequest, } } | { "name": "batch_preview", "args": { batch: InstanceBatch, } } | { "name": "batch_create", "args": { batch: InstanceBatch, } } | { "name": "instance_act", "args": { machine: string, instance: string, action: InstanceAction, } } | { "name": "instances_act", "args": { batch: string, action: InstanceAction, instances: Array<string>, } } | { "name": "instances_replicate", "args": { batch: string, targets: Array<ReplicationTarget>, } } | { "name": "labs_reset", "args": { batch: string, host: string, users: Array<string>, } } | { "name": "batch_progress", "args": { batch: string, } } | { "name": "batch_cancel", "args": { batch: string, } } | { "name": "image_save", "args": { host: string, instance: string, image: string, title: string, replace: boolean, snapshot: string | null, 
+machine: string | null, request: InstanceRequest, } } | { "name": "batch_preview", "args": { batch: InstanceBatch, } } | { "name": "batch_create", "args": { batch: InstanceBatch, } } | { "name": "instance_act", "args": { machine: string, instance: string, action: InstanceAction, } } | { "name": "instances_act", "args": { batch: string, action: InstanceAction, instances: Array<string>, } } | { "name": "instances_replicate", "args": { batch: string, targets: Array<ReplicationTarget>, } } | { "name": "rehearsal_preview", "args": { host: string, instances: Array<string>, as_of: Timestamp | null, } } | { "name": "rehearsal_start", "args": { batch: string, host: string, instances: Array<string>, as_of: Timestamp | null, lifetime_s: number, } } | { "name": "rehearsal_extend", "args": { rehearsal: string, lifetime_s: number, } } | { "name": "labs_reset", "args": { batch: string, host: string, users: Array<string>, } } | { "name": "batch_progress", "args": { batch: string, } } | { "name": "batch_cancel", "args": { batch: string, } } | { "name": "image_save", "args": { host: string, instance: string, image: string, title: string, replace: boolean, snapshot: string | null, 
 /**
  * Whether a running guest's keys and machine ID are left out.
  */
@@ -395,7 +395,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_session_restore: FileRestore, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, rehearsal_preview: Array<RehearsalPreviewCopy>, rehearsal_start: Array<BatchStepStatus>, rehearsal_extend: null, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_session_restore: FileRestore, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -632,7 +632,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -4628,6 +4628,10 @@ restored?: Restoration,
  */
 restoring?: RestoreStatus, 
 /**
+ * Present if it is a copy in a rehearsal. Deleting it then bypasses the recycle bin.
+ */
+rehearsal?: RehearsalCopy, 
+/**
  * Port forwards whose requested host ports were in use on this host during a failover. The host chose
  * other ports and removed the fixed ones from the spec. Cleared on the next start.
  */
@@ -8034,7 +8038,19 @@ id: string,
 /**
  * Instance name.
  */
-name: string, } | { "kind": "shutdown_overdue", 
+name: string, } | { "kind": "rehearsal_expiring", 
+/**
+ * Rehearsal ID.
+ */
+id: string, 
+/**
+ * Rehearsal name.
+ */
+name: string, 
+/**
+ * When the first copy is discarded.
+ */
+expires_at: Timestamp, } | { "kind": "shutdown_overdue", 
 /**
  * Instance ID.
  */
@@ -8716,6 +8732,60 @@ plain_http: boolean,
 mirrors: Array<string>, };
 
 /**
+ * An instance's part in a rehearsal.
+ */
+export type RehearsalCopy = { 
+/**
+ * Rehearsal ID. The rehearsal's name is the instance's group.
+ */
+rehearsal: string, 
+/**
+ * ID of the original.
+ */
+original: string, 
+/**
+ * The original's name, by which the other copies find this one.
+ */
+original_name: string, 
+/**
+ * The time of the snapshot or backup that it started from.
+ */
+data_at: Timestamp, 
+/**
+ * The original's pool address, which the copy has in the sealed network.
+ */
+address?: string, 
+/**
+ * The same for its LAN address, if that is known.
+ */
+lan_address?: string, 
+/**
+ * When it is discarded, unless the rehearsal is extended.
+ */
+expires_at: Timestamp, 
+/**
+ * Whether its host has warned of that.
+ */
+is_expiring: boolean, };
+
+/**
+ * A copy that a rehearsal would have.
+ */
+export type RehearsalPreviewCopy = { 
+/**
+ * ID of its original.
+ */
+original: string, 
+/**
+ * Its instance name.
+ */
+name: string, 
+/**
+ * The time of its restore point, or `null` for the present state.
+ */
+data_at: Timestamp | null, };
+
+/**
  * Result of checking for new releases of the app.
  */
 export type ReleaseInfo = { 
@@ -9177,6 +9247,10 @@ export type RestoreStatus = {
  * The name of the backup's target. Empty for a moment after the agent has started.
  */
 target: string, 
+/**
+ * The ID of that target, if it is S3-compatible storage or an SFTP server.
+ */
+remote_target?: string, 
 /**
  * Progress from 0 to 100. Absent until the backup is open.
  */

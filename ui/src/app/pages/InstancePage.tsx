@@ -12,6 +12,7 @@ import { HaTab } from '../../features/instances/HaTab';
 import { InstanceFrame } from '../../features/instances/InstanceFrame';
 import { NetworkTab } from '../../features/instances/NetworkTab';
 import { OverviewTab } from '../../features/instances/OverviewTab';
+import { UnprotectedCopyCard } from '../../features/instances/RehearsalCard';
 import { SnapshotsTab } from '../../features/instances/SnapshotsTab';
 import type { InstanceProps } from '../../features/instances/useInstance';
 import { InstanceMetrics } from '../../features/metrics/InstanceMetrics';
@@ -88,9 +89,9 @@ function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab 
     case 'snapshots':
       return <SnapshotsTab host={host} instance={instance} />;
     case 'backups':
-      return <InstanceBackups host={host} instance={instance} />;
+      return instance.rehearsal ? <UnprotectedCopyCard /> : <InstanceBackups host={host} instance={instance} />;
     case 'ha':
-      return <HaTab host={host} instance={instance} />;
+      return instance.rehearsal ? <UnprotectedCopyCard /> : <HaTab host={host} instance={instance} />;
     case 'tasks':
       return <InstanceHistory host={host} instance={instance} />;
     default:

@@ -15,7 +15,7 @@ interface BackupSelectionFieldProps {
 /** Selects which instances are backed up: all of them, or individual instances and groups. */
 export function BackupSelectionField({ instances, selection, onChange }: BackupSelectionFieldProps) {
   const i18n = useI18n();
-  const withDisks = instances.filter(({ spec }) => spec.disks.length > 0);
+  const withDisks = instances.filter(({ spec, rehearsal }) => spec.disks.length > 0 && !rehearsal);
   const groups = [...new Set([...withDisks.flatMap(({ spec }) => spec.placement?.group ?? []), ...(selection?.groups ?? [])])].sort();
   return (
     <>

@@ -4,6 +4,7 @@ import { DataTable, type Column } from '../../components/DataTable';
 import { createAgentNamer } from '../../domain/agentNames';
 import { formatDateTime } from '../../domain/format';
 import { findInstance } from '../../domain/pool';
+import { rehearseDisabledReason } from '../../domain/rehearsal';
 import type { RestorePoint } from '../../domain/restorePoints';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -60,6 +61,10 @@ function PointActions({ point: { hostId, backup, listed }, onChange }: { point: 
   const { openDialog } = session.view.getState();
   const isPinned = listed.point.retention === 'pinned';
   const needsKey = listed.point.needs_key;
+  const rehearseBlocker = session.pool(({ pool }) => {
+    const reason = rehearseDisabledReason(pool, backup.instance, 'restore_point');
+    return reason && i18n.format(reason);
+  });
   const restore = () => {
     const isHostDown = findInstance(session.pool.getState().pool, backup.instance)?.host.link.state !== 'connected';
     openDialog({ kind: 'restore', host: hostId, instance: backup.instance, point: backup.backup, ...(isHostDown && { fromOtherHost: true }) });
@@ -75,6 +80,11 @@ function PointActions({ point: { hostId, backup, listed }, onChange }: { point: 
         actions={[
           // The restore form asks for the key, and then offers the files too.
           { label: i18n.t('backup_files.open'), run: needsKey ? restore : () => openDialog({ kind: 'backup_files', host: hostId, backup, place: {} }) },
+          {
+            label: i18n.t('rehearsal.open'),
+            disabledReason: needsKey ? i18n.t('restore_points.needs_key') : rehearseBlocker,
+            run: () => openDialog({ kind: 'rehearse', ids: [backup.instance], point: { host: listed.hostId, takenAt: backup.taken_at } }),
+          },
           {
             label: i18n.t(isPinned ? 'restore_points.unpin' : 'restore_points.pin'),
             run: () => void run({ kind: 'pin_restore_point', backup: backup.backup, is_pinned: !isPinned }).then(onChange),

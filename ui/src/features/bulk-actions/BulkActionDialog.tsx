@@ -37,6 +37,16 @@ function destroysInstance(action: InstanceAction): boolean {
   return action === 'delete' || action === 'reset';
 }
 
+/** Whether the action discards the instance: a copy in a rehearsal bypasses the recycle bin. */
+function discards(action: InstanceAction, { instance }: BulkTarget): boolean {
+  return action === 'delete' && instance.rehearsal !== undefined;
+}
+
+/** Returns the action by which the dialog's messages go. */
+function verbOf(action: InstanceAction, targets: readonly BulkTarget[]): InstanceAction | 'discard' {
+  return targets.length > 0 && targets.every((target) => discards(action, target)) ? 'discard' : action;
+}
+
 /** Asks for one confirmation that states the consequences, then shows progress and any per-instance failures. */
 export function BulkActionDialog({ action, ids, warning }: { action: InstanceAction; ids: readonly string[]; warning?: Message | undefined }) {
   const session = useSession();
@@ -93,7 +103,7 @@ export function BulkActionDialog({ action, ids, warning }: { action: InstanceAct
               disabledReason={attempted.length === 0 ? i18n.t('bulk.none') : undefined}
               onClick={() => void run(attempted)}
             >
-              {i18n.t(`bulk.${action}.yes`, { count: attempted.length })}
+              {i18n.t(`bulk.${verbOf(action, attempted)}.yes`, { count: attempted.length })}
             </Button>
           )}
           {hasFailed && (
@@ -143,9 +153,10 @@ function findUnmigrated(destroyed: readonly BulkTarget[], before: Pool, after: P
 
 /** Shows the result in a toast, which offers to undo a deletion. */
 function reportSuccess(session: Session, action: InstanceAction, targets: readonly BulkTarget[]): void {
-  const body = { kind: 'said', message: { key: `bulk.${action}.done`, values: { count: targets.length } } } as const;
-  if (action === 'delete' && session.supports('recycle_bin'))
-    offerAction(session.toasts, body, { label: { key: 'recycle_bin.restore' }, run: () => void restoreFromRecycleBin(session, targets) }, UNDO_TOAST_MS);
+  const body = { kind: 'said', message: { key: `bulk.${verbOf(action, targets)}.done`, values: { count: targets.length } } } as const;
+  const recycled = action === 'delete' && session.supports('recycle_bin') ? targets.filter((target) => !discards(action, target)) : [];
+  if (recycled.length > 0)
+    offerAction(session.toasts, body, { label: { key: 'recycle_bin.restore' }, run: () => void restoreFromRecycleBin(session, recycled) }, UNDO_TOAST_MS);
   else session.toasts.getState().show(body);
 }
 
@@ -154,8 +165,8 @@ function formatTitle(action: InstanceAction, attempted: readonly BulkTarget[], p
   const [first] = attempted;
   const host = first && pool.hosts.get(first.host);
   return attempted.length === 1 && host
-    ? i18n.t(`bulk.${action}.title_named`, { name: formatNameWithNote(first.instance.spec), host: createHostNamer(i18n).within(host) })
-    : i18n.t(`bulk.${action}.title`, { count: attempted.length });
+    ? i18n.t(`bulk.${verbOf(action, attempted)}.title_named`, { name: formatNameWithNote(first.instance.spec), host: createHostNamer(i18n).within(host) })
+    : i18n.t(`bulk.${verbOf(action, attempted)}.title`, { count: attempted.length });
 }
 
 /** Splits the instances into those eligible for the action and those excluded, with the reasons. */
@@ -193,6 +204,7 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
   const memory = eligible.reduce((total, { instance }) => total + reservedMib(instance), 0);
   const diskless = action === 'start' ? [] : eligible.filter(({ instance }) => totalDiskMib(instance.spec) === 0);
   const unrecoverable = destroysInstance(action) && !session.supports('recycle_bin') ? eligible : [];
+  const discarded = eligible.filter((target) => discards(action, target));
   const pending = findPendingMigrations(pool);
   const migrating = destroysInstance(action) ? eligible.filter(({ instance }) => pending.has(instance.id)) : [];
   const affectedPlans = new Set(migrating.map(({ instance }) => pending.get(instance.id)?.plan));
@@ -206,10 +218,11 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
     action === 'delete' && neededOrphans.length === 0 && eligible.every(({ instance }) => instance.left_of !== undefined && instance.state === 'stopped');
   return (
     <>
-      {eligible.length > unrecoverable.length && (
+      {eligible.length > unrecoverable.length + discarded.length && (
         <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>
       )}
-      {eligible.length > 1 && <p className={styles.names}>{listNames(eligible)}</p>}
+      {eligible.length > Math.max(1, discarded.length) && <p className={styles.names}>{listNames(eligible)}</p>}
+      {discarded.length > 0 && <Notice tone="no">{i18n.t('bulk.discard.line', { count: discarded.length, names: listNames(discarded) })}</Notice>}
       {neededOrphans.map(({ instance }) => (
         <Notice key={instance.id} tone="warn">
           {i18n.t('restoring.keep_orphan', { name: instance.left_of ?? '' })}

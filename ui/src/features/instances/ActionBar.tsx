@@ -7,6 +7,7 @@ import { migrationDisabledReason } from '../../domain/migration';
 import { INSTANCE_ACTION_FEATURES, type Gated, type PlatformFeature } from '../../domain/platformFeatures';
 import { poolMoveDisabledReason } from '../../domain/pools';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
+import { rehearseDisabledReason, sealedReason } from '../../domain/rehearsal';
 import { saveImageDisabledReason, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -52,6 +53,8 @@ export function ActionBar({ host, instance }: InstanceProps) {
     // The migration dialog offers to join the cluster network.
     return reason?.key === 'cluster_network.blocked.open' ? undefined : format(reason);
   });
+  const rehearseBlocker = session.pool(({ pool }) => format(rehearseDisabledReason(pool, id, 'now')));
+  const sealed = sealedReason(instance);
   const powerAction = instance.state === 'stopped' || instance.state === 'failed' ? 'start' : 'stop';
   const powerBlocker = actionBlocker(powerAction);
   // A guest with no output on its serial console probably uses its display.
@@ -108,14 +111,20 @@ export function ActionBar({ host, instance }: InstanceProps) {
         label={i18n.t('instance.more')}
         actions={session.supported<MenuAction>([
           dialogItem(i18n.t('instance.rename'), { kind: 'edit_instance', id, subject: 'name' }, disconnected, 'hardware'),
-          dialogItem(i18n.t('backups.now'), { kind: 'back_up', id }, diskless ?? disconnected, 'backups'),
+          dialogItem(i18n.t('backups.now'), { kind: 'back_up', id }, sealed ?? diskless ?? disconnected, 'backups'),
           dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker, 'snapshots'),
+          {
+            label: i18n.t('rehearsal.open'),
+            needs: 'backups',
+            disabledReason: rehearseBlocker,
+            run: () => openDialog({ kind: 'rehearse', ids: [id] }),
+          },
           dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link), 'images'),
           dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link), 'images'),
           ...(hasOtherPools
             ? [dialogItem(i18n.t('pools.move.open'), { kind: 'pool_move', id }, poolMoveDisabledReason(instance, host.link), 'host_agents')]
             : []),
-          dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance), 'images'),
+          dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, sealed ?? disconnected ?? createServiceDisabledReason(instance), 'images'),
           { ...actionItem('reset'), separated: true },
           { ...actionItem('delete'), isDanger: true },
         ])}

@@ -110,6 +110,7 @@ function Summary({ host, instance }: InstanceProps) {
         ) : (
           <Badge tone={powerState ? 'plain' : 'warn'}>{i18n.t(powerState ? `connection.${powerState}` : 'instance.unreached')}</Badge>
         )}
+        {instance.rehearsal && <Badge tone="accent">{i18n.t('rehearsal.badge')}</Badge>}
         {isConnected && instance.engine?.accelerated === false && (
           <Badge tone="warn" title={i18n.t('instance.engine.emulated')}>
             {i18n.t('instance.emulated')}

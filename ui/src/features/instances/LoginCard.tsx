@@ -26,6 +26,17 @@ export function LoginCard({ host, instance }: { host: PoolHost; instance: Instan
     );
   }
   if (!instance.spec.first_boot) return null;
+  if (instance.rehearsal) {
+    return (
+      <Card title={i18n.t('login.title')} padded>
+        <p>{i18n.t('rehearsal.login')}</p>
+        <Actions>
+          <ConsolePassword host={host} instance={instance} />
+        </Actions>
+      </Card>
+    );
+  }
+
   const command = sshCommand(host, instance);
   return (
     <Card title={i18n.t('login.title')} padded>

@@ -4,6 +4,7 @@ import { Link } from '../../components/Link';
 import { hasPoolNic, hasStandardNics } from '../../domain/hardware';
 import { namesOf } from '../../domain/names';
 import { accessModeOf } from '../../domain/ports';
+import { sealedReason } from '../../domain/rehearsal';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Columns, Item, Items } from '../../primitives/Page';
 import { Facts } from '../../primitives/Panel';
@@ -11,12 +12,14 @@ import { useDomain } from '../../session/useDomain';
 import { AddressFacts } from './AddressFacts';
 import { EditButton } from './EditButton';
 import { PortForwardTable } from './PortForwards';
+import { SealedAddressFact } from './RehearsalCard';
 import type { InstanceProps } from './useInstance';
 
 /** An instance's port forwards and addresses, and who can reach it. */
 export function NetworkTab({ host, instance, publishing }: InstanceProps & { publishing: ReactNode }) {
   const i18n = useI18n();
-  const hasAddress = instance.address !== undefined || accessModeOf(instance.spec) === 'lan';
+  const { rehearsal } = instance;
+  const hasAddress = rehearsal !== undefined || instance.address !== undefined || accessModeOf(instance.spec) === 'lan';
   return (
     <>
       <PortForwardTable host={host} instance={instance} />
@@ -26,9 +29,7 @@ export function NetworkTab({ host, instance, publishing }: InstanceProps & { pub
           <>
             <Card title={i18n.t('instance.addresses')} padded>
               {hasAddress ? (
-                <Facts>
-                  <AddressFacts host={host} instance={instance} />
-                </Facts>
+                <Facts>{rehearsal ? <SealedAddressFact copy={rehearsal} /> : <AddressFacts host={host} instance={instance} />}</Facts>
               ) : (
                 <p>{i18n.t(!hasPoolNic(instance.spec) ? 'instance.addresses.isolated' : instance.engine ? 'instance.addresses.none' : 'instance.lan.off')}</p>
               )}
@@ -42,8 +43,10 @@ export function NetworkTab({ host, instance, publishing }: InstanceProps & { pub
   );
 }
 
-function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
+function AccessCard({ host, instance }: InstanceProps) {
   const i18n = useI18n();
+  const { id, spec } = instance;
+  const sealed = sealedReason(instance);
   const vlan = spec.networks.find(({ lan }) => lan !== undefined)?.lan?.vlan;
   const group = spec.placement?.group;
   const hasName = namesOf(useDomain()?.data, id).length > 0;
@@ -54,9 +57,9 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
         <Item
           icon="network"
           title={accessTitle}
-          trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} />}
+          trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} disabledReason={sealed} />}
         >
-          <p>{i18n.t(`start.audience.${accessModeOf(spec)}`)}</p>
+          <p>{i18n.t(sealed ? 'rehearsal.card.line' : `start.audience.${accessModeOf(spec)}`)}</p>
           {[...spec.ports, ...(spec.udp_ports ?? [])].some((port) => port.public === true) && <p>{i18n.t('port_forward.has_public')}</p>}
           {hasName && <p>{i18n.t('names.bypasses_access')}</p>}
           {hasStandardNics(spec) ? (
@@ -73,7 +76,7 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
               host={host}
               subject={groupTitle}
               dialog={{ kind: 'edit_instance', id, subject: 'group' }}
-              disabledReason={spec.placement?.service === undefined ? undefined : { key: 'instance.firewall_group.member' }}
+              disabledReason={spec.placement?.service === undefined ? sealed : { key: 'instance.firewall_group.member' }}
             />
           }
         >

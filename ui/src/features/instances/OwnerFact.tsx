@@ -7,12 +7,12 @@ import { Fact } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useUsers } from '../../session/useUsers';
 
-/** The user who owns an instance. Absent in a pool without users, and for a service's member, whose group is fixed. */
-export function OwnerFact({ instance: { id, spec } }: { instance: Instance }) {
+/** The user who owns an instance. Absent in a pool without users, and if a service or a rehearsal fixes its group. */
+export function OwnerFact({ instance: { id, spec, rehearsal } }: { instance: Instance }) {
   const { view } = useSession();
   const i18n = useI18n();
   const users = useUsers().data?.users ?? [];
-  if (users.length === 0 || spec.placement?.service !== undefined) return null;
+  if (users.length === 0 || spec.placement?.service !== undefined || rehearsal) return null;
   const owner = users.find(({ group }) => group === spec.placement?.group);
   return (
     <Fact name={i18n.t('users.owner')}>

@@ -24,10 +24,10 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
   const { nameOf } = useMigrationActions({ host, instance });
   const ha = useHaSummary({ host, instance });
   const { id, copy: replication } = instance;
-  if (instance.spec.disks.length === 0) {
+  if (instance.rehearsal || instance.spec.disks.length === 0) {
     return (
       <Card title={i18n.t('protection.title')} padded>
-        <p>{i18n.t('protection.diskless')}</p>
+        <p>{i18n.t(instance.rehearsal ? 'rehearsal.unprotected' : 'protection.diskless')}</p>
       </Card>
     );
   }

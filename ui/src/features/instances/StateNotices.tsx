@@ -11,10 +11,11 @@ import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
 import { Actions, Disclosure, Log, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { RehearsalCard } from './RehearsalCard';
 import { RestoreCard } from './RestoreCard';
 import type { InstanceProps } from './useInstance';
 
-/** Explains an unusual state: an orphaned instance, a restore, a failure, missing storage or a slow shutdown. */
+/** Explains an unusual state: an orphaned instance, a rehearsal, a restore, a failure, missing storage or a slow shutdown. */
 export function StateNotices({ host, instance }: InstanceProps) {
   const i18n = useI18n();
   const isOverdue = instance.failure?.code === 'shutdown_timed_out';
@@ -22,6 +23,7 @@ export function StateNotices({ host, instance }: InstanceProps) {
   return (
     <>
       <OrphanCard host={host} instance={instance} />
+      {instance.rehearsal && <RehearsalCard id={instance.id} copy={instance.rehearsal} />}
       <RestoreCard instance={instance} />
       {isOverdue ? <OverdueShutdownCard host={host} instance={instance} /> : <FailureNotice instance={instance} />}
       {host.link.state === 'connected' && <AppFaultNotice instance={instance} />}

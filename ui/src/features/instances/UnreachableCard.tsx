@@ -53,7 +53,7 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
           })}
         </p>
       )}
-      {instance.spec.disks.length > 0 && (
+      {instance.spec.disks.length > 0 && !instance.rehearsal && (
         <Actions>
           {canFailOver && (
             <Button kind="primary" icon="play" onClick={() => openDialog({ kind: 'manual_failover', host: host.id })}>

@@ -5,7 +5,9 @@ import { DataTable } from '../../components/DataTable';
 import { IfSupported } from '../../components/IfSupported';
 import { createHostNamer } from '../../domain/displayNames';
 import { buildRows, matchesState, NO_FILTER, searchableText, type InstanceFilter, type InstanceRowData, type StateFilter } from '../../domain/instanceTable';
+import type { Message } from '../../domain/message';
 import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
+import { commonReason, rehearseDisabledReason } from '../../domain/rehearsal';
 import { EMPTY_SELECTION, pruneSelection } from '../../domain/selection';
 import { filterRows, sortRows, type SortOrder } from '../../domain/table';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -69,6 +71,8 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
             {selectedRows.length > 0 && (
               <BulkActions
                 onAction={confirmAction}
+                onRehearse={() => session.view.getState().openDialog({ kind: 'rehearse', ids: selectedIds() })}
+                rehearseBlocker={commonReason(selectedRows.map(({ id }) => rehearseDisabledReason(pool, id, 'now')))}
                 onReplicate={pool.order.length > 1 ? () => session.view.getState().openDialog({ kind: 'bulk_replication', ids: selectedIds() }) : undefined}
               />
             )}
@@ -125,9 +129,12 @@ interface BulkActionsProps {
   onAction: (action: InstanceAction) => void;
   /** Undefined if there is no other host to replicate to. */
   onReplicate: (() => void) | undefined;
+  onRehearse: () => void;
+  /** Why none of the selected instances can be rehearsed. */
+  rehearseBlocker: Message | undefined;
 }
 
-function BulkActions({ onAction, onReplicate }: BulkActionsProps) {
+function BulkActions({ onAction, onReplicate, onRehearse, rehearseBlocker }: BulkActionsProps) {
   const session = useSession();
   const restrictionOn = useRestrictions();
   const i18n = useI18n();
@@ -144,6 +151,7 @@ function BulkActions({ onAction, onReplicate }: BulkActionsProps) {
         actions={session.supported<MenuAction>([
           { label: i18n.t('action.restart'), needs: INSTANCE_ACTION_FEATURES.restart, run: () => onAction('restart') },
           ...(onReplicate ? [{ label: i18n.t('replication.bulk.open'), disabledReason: restrictionOn('set_replication'), run: onReplicate }] : []),
+          { label: i18n.t('rehearsal.open'), needs: 'backups', disabledReason: rehearseBlocker && i18n.format(rehearseBlocker), run: onRehearse },
           { label: i18n.t('action.reset'), needs: INSTANCE_ACTION_FEATURES.reset, run: () => onAction('reset'), isDanger: true, separated: true },
           { label: i18n.t('action.delete'), disabledReason: restrictionOn('delete_instance'), run: () => onAction('delete'), isDanger: true },
         ])}

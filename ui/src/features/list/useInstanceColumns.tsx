@@ -12,6 +12,7 @@ import { osHintOf } from '../../domain/hardware';
 import { SYNC_STATE_TONES } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
+import { Icon } from '../../primitives/Icon';
 import { OsIcon } from '../../primitives/OsIcon';
 import { Status } from '../../primitives/Page';
 import { TruncatedName } from '../../primitives/TruncatedName';
@@ -105,7 +106,7 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
         label: t('list.column.backup'),
         width: 132,
         sortKey: (row) => BACKUP_STATES.indexOf(coverageOf(row).state),
-        cell: (row) => <BackupCell coverage={coverageOf(row)} now={now} />,
+        cell: (row) => !row.instance.rehearsal && <BackupCell coverage={coverageOf(row)} now={now} />,
       },
       {
         id: 'age',
@@ -130,16 +131,19 @@ function splitInstanceName(name: string): readonly [string, string] {
 }
 
 function NameCell({ row: { id, name, note, instance } }: { row: InstanceRowData }) {
+  const i18n = useI18n();
+  const { rehearsal } = instance;
   const { tags = [] } = instance.spec;
+  const caption = rehearsal ? i18n.t('rehearsal.copy_of', { name: rehearsal.original_name }) : [note, ...tags.map(formatTag)].join(' ').trim();
   return (
-    <div className={styles.name} data-tip={name}>
-      <OsIcon image={osHintOf(instance.spec)} size={16} />
+    <div className={styles.name} data-tip={name} data-rehearsal={rehearsal && true}>
+      {rehearsal ? <Icon name="flask" size={16} /> : <OsIcon image={osHintOf(instance.spec)} size={16} />}
       <div className={styles.lines}>
         {/* The table is one tab stop, and Enter opens the active row. */}
         <Link to={{ page: 'instance', id }} kind="name" tabIndex={-1}>
           <TruncatedName parts={splitInstanceName(name)} />
         </Link>
-        {(note !== '' || tags.length > 0) && <small>{[note, ...tags.map(formatTag)].join(' ').trim()}</small>}
+        {caption !== '' && <small>{caption}</small>}
       </div>
     </div>
   );

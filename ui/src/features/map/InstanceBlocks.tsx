@@ -16,6 +16,7 @@ import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { findInstance, largestInstanceCount, listDuplicateNotes } from '../../domain/pool';
 import { layoutGhosts, layoutTank, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
+import { sealedReason } from '../../domain/rehearsal';
 import { describeRestoreProgress } from '../../domain/restoring';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
@@ -224,6 +225,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
   const restoredPercent = instance.restoring?.percent;
   const ariaLabel = [
     load ? i18n.t('map.block.load', { block: description, load: i18n.t(`load.${load}`) }) : description,
+    instance.rehearsal && i18n.t('rehearsal.copy_of', { name: instance.rehearsal.original_name }),
     restoring,
     reserved < memory && i18n.t('elastic.guaranteed', { size: reserved }),
     used !== undefined && i18n.t('elastic.used', { size: used }),
@@ -262,6 +264,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
       data-namesake={isNamesake}
       data-departing={departing || isMigrating(instance.moving)}
       data-stranded={stranded}
+      data-rehearsal={instance.rehearsal && true}
       aria-label={ariaLabel}
       {...tooltipProps()}
       onClick={() => session.view.getState().navigate({ page: 'instance', id: instance.id })}
@@ -321,6 +324,8 @@ function InstanceContextMenu(props: { hostId: string; instance: Instance; at: Co
 
   const openBlocker = openAppDisabledReason(instance, connection);
   const openItem = { id: 'open', label: i18n.t('apps.open_page'), ...(openBlocker && { note: i18n.format(openBlocker), blocked: true }) };
+  const sealed = sealedReason(instance);
+  const migrateItem = { id: 'move', label: i18n.t('migration.open'), ...(sealed && { note: i18n.format(sealed), blocked: true }) };
   return (
     <Menu
       label={i18n.t('action.menu')}
@@ -330,7 +335,7 @@ function InstanceContextMenu(props: { hostId: string; instance: Instance; at: Co
       items={[
         ...(instance.app ? [openItem] : []),
         ...(session.supports('consoles') ? [{ id: 'console', label: i18n.t('instance.open_console') }] : []),
-        ...(totalDiskMib(instance.spec) > 0 || isSimulating ? [{ id: 'move', label: i18n.t('migration.open') }] : []),
+        ...(totalDiskMib(instance.spec) > 0 || isSimulating ? [migrateItem] : []),
         ...INSTANCE_ACTIONS.filter((action) => session.supports(INSTANCE_ACTION_FEATURES[action])).map((action) => {
           const blocker = actionDisabledReason(action, instance, connection);
           const disabledReason = restrictionOn(SIMULATED_ACTIONS[action]) ?? (blocker && i18n.format(blocker));

@@ -2,6 +2,7 @@ import type { PointerEvent as ReactPointerEvent } from 'react';
 
 import type { Instance } from '../../api/generated/contract';
 import { formatNameWithNote } from '../../domain/displayNames';
+import { sealedReason } from '../../domain/rehearsal';
 import type { Session } from '../../session';
 
 /** Distance the pointer must travel before a press counts as a drag instead of a click, in CSS pixels. */
@@ -22,6 +23,15 @@ export function trackInstanceDrag(session: Session, hostId: string, instance: In
     if (event.pointerId !== pointerId) return;
     if (!isDragging) {
       if (Math.hypot(event.clientX - clientX, event.clientY - clientY) < DRAG_THRESHOLD_PX) return;
+
+      const sealed = sealedReason(instance);
+      if (sealed) {
+        listeners.abort();
+        ignoreClickAfterRelease();
+        session.toasts.getState().show({ kind: 'refused', title: { key: 'rehearsal.stays', values: { name: instance.spec.name } }, reasons: [sealed] });
+        return;
+      }
+
       isDragging = true;
       const { spec } = instance;
       const template = { id: 'instance', title: formatNameWithNote(spec), name_prefix: spec.name, spec, catalogue: null };

@@ -13,14 +13,15 @@ export interface BlockLabel {
 }
 
 /**
- * Builds an instance's label for the map. An orphaned instance gets the label of the original instance, marked as an
- * orphan.
+ * Builds an instance's label for the map. An orphaned instance or a copy in a rehearsal gets the label of the original
+ * instance, marked as what it is.
  */
-export function buildBlockLabel({ spec: ownSpec, left_of: originalName }: Instance, duplicateNotes: readonly string[], i18n: Pick<I18n, 't'>): BlockLabel {
+export function buildBlockLabel({ spec: ownSpec, left_of: leftOf, rehearsal }: Instance, duplicateNotes: readonly string[], i18n: Pick<I18n, 't'>): BlockLabel {
+  const originalName = rehearsal?.original_name ?? leftOf;
   const spec = originalName === undefined ? ownSpec : { ...ownSpec, name: originalName };
   const [name, ending] = splitBlockLabel(spec, instanceLabel({ spec }, duplicateNotes));
   return {
-    beginning: originalName === undefined ? name : i18n.t('map.orphan', { name }),
+    beginning: originalName === undefined ? name : i18n.t(rehearsal ? 'rehearsal.block' : 'map.orphan', { name }),
     ending,
     isNamesake: spec.note !== undefined && duplicateNotes.includes(spec.note),
   };

@@ -5,6 +5,7 @@ import { useState } from 'react';
 import type { Instance, NameTarget } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { isLabel, isNameFree, isTlsPort, listWebPorts, namesOf, toLabel } from '../../domain/names';
+import { sealedReason } from '../../domain/rehearsal';
 import { listServices } from '../../domain/services';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -23,11 +24,21 @@ import { PublishDialog } from './PublishDialog';
 
 const HTTP_PORT = 80;
 
-export function InstanceNamesCard({ instance: { id, spec } }: { instance: Instance }) {
+export function InstanceNamesCard({ instance }: { instance: Instance }) {
   const i18n = useI18n();
   const domain = useDomain();
   if (!domain?.data) return null;
 
+  const sealed = sealedReason(instance);
+  if (sealed) {
+    return (
+      <Card padded title={i18n.t('names.card')}>
+        <p>{i18n.format(sealed)}</p>
+      </Card>
+    );
+  }
+
+  const { id, spec } = instance;
   const ports = listWebPorts(spec);
   const [port = HTTP_PORT] = ports;
   const target = { kind: 'instance', id, port, uses_tls: isTlsPort(port) } as const;

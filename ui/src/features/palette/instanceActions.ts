@@ -37,12 +37,12 @@ function actionsOf(session: Session, i18n: I18n, host: PoolHost, instance: Insta
   const { id, spec } = instance;
   const values = { name: formatNameWithNote(spec) };
   const hasDisk = totalDiskMib(spec) > 0;
-  const isStandalone = spec.placement?.service === undefined;
+  const isStandalone = spec.placement?.service === undefined && !instance.rehearsal;
   const actions: Command[] = [];
   if (!consoleDisabledReason(instance, host.link)) {
     actions.push({ ...titled(i18n, 'palette.console', 'palette.also.console', values), icon: 'terminal', needs: 'consoles', run: () => openConsole(id) });
   }
-  if (pool.order.length > 1 && (hasDisk || session.simulation.store.getState().on)) {
+  if (pool.order.length > 1 && !instance.rehearsal && (hasDisk || session.simulation.store.getState().on)) {
     actions.push({
       ...titled(i18n, 'palette.migrate', 'palette.also.migrate', values),
       icon: 'migrate',

@@ -71,7 +71,7 @@ export function NewServiceDialog() {
     });
   const fromInstances = hosts.flatMap((host) =>
     (pool.instances.get(host.id) ?? [])
-      .filter(({ spec }) => spec.placement?.service === undefined && spec.image !== '')
+      .filter(({ spec, rehearsal }) => spec.placement?.service === undefined && spec.image !== '' && !rehearsal)
       .map(({ id, spec }) => ({ value: id, label: i18n.t('services.source.instance', { name: spec.name }), host, spec, isInstance: true })),
   );
   const sources = [...fromTemplates, ...fromInstances];

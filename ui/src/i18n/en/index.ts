@@ -48,6 +48,7 @@ import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
+import { rehearsals } from './rehearsals';
 import { restoreTests } from './restoreTests';
 import { protection } from './protection';
 import { replacement } from './replacement';
@@ -126,6 +127,7 @@ export const en = {
   ...account,
   ...recoveryReport,
   ...restoreTests,
+  ...rehearsals,
   ...services,
   ...stacks,
   ...notifications,

@@ -5,7 +5,8 @@ export const instances = {
   'instance.tab.overview': 'Overview',
   'instance.tab.console': 'Console',
   'instance.gone': 'This instance no longer exists.',
-  'instance.gone.kept': 'A deleted instance can be restored from the recycle bin for 7 days, unless it was a stateless member of a service.',
+  'instance.gone.kept':
+    'A deleted instance can be restored from the recycle bin for 7 days, unless it was a stateless member of a service or a copy in a rehearsal.',
   'instance.state': 'State',
   'instance.emulated': 'emulated',
   'instance.engine': 'Hypervisor',

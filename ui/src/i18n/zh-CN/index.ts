@@ -49,6 +49,7 @@ import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
+import { rehearsals } from './rehearsals';
 import { restoreTests } from './restoreTests';
 import { protection } from './protection';
 import { replacement } from './replacement';
@@ -124,6 +125,7 @@ export const zhCN: Catalogue = {
   ...account,
   ...recoveryReport,
   ...restoreTests,
+  ...rehearsals,
   ...services,
   ...stacks,
   ...notifications,

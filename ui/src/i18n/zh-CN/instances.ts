@@ -8,7 +8,7 @@ export const instances: InWords<typeof english> = {
   'instance.tab.overview': '概览',
   'instance.tab.console': '控制台',
   'instance.gone': '此实例已不存在。',
-  'instance.gone.kept': '已删除的实例可在 7 天内从回收站还原，服务的无状态成员除外。',
+  'instance.gone.kept': '已删除的实例可在 7 天内从回收站还原，服务的无状态成员和演练副本除外。',
   'instance.state': '状态',
   'instance.emulated': '软件模拟',
   'instance.engine': '虚拟化引擎',

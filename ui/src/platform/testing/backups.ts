@@ -20,7 +20,7 @@ export const BACKUP_STATUS: BackupStatus = {
 
 /** The backup records of a host's instances. */
 export function listBackupRecords(pool: PoolSnapshot, host: string): InstanceBackup[] {
-  const withDisks = pool.instances.filter(({ machine, instance }) => machine === host && instance.spec.disks.length > 0);
+  const withDisks = pool.instances.filter(({ machine, instance }) => machine === host && instance.spec.disks.length > 0 && !instance.rehearsal);
   return withDisks.map(({ instance: { id, spec } }, index) => {
     const record = { instance: id, name: spec.name, added_mib: 64 + 150 * index, size_mib: 2048 + 2300 * index, is_late: false, is_left_out: false };
     if (spec.name === 'build') return { ...record, added_mib: 0, size_mib: 0, is_left_out: true };

@@ -25,6 +25,7 @@ import type {
   PoolHost,
   PoolSnapshot,
   Problem,
+  RehearsalCopy,
   FailoverRecord,
   ServiceState,
   Storage,
@@ -315,6 +316,19 @@ export function buildInstance(options: InstanceOptions): Instance {
     ...(options.recovered && { recovered: options.recovered }),
     ...(options.left_of !== undefined && { left_of: options.left_of }),
     ...(options.user !== undefined && { address: `10.77.1.${String(options.number)}` }),
+  };
+}
+
+/** Builds the copy of `original` in a rehearsal. */
+export function buildRehearsalCopy(id: string, original: Instance, mark: Omit<RehearsalCopy, 'original' | 'original_name'>): Instance {
+  const { address, spec, ...rest } = original;
+  const placement = { group: `rehearsal-${mark.rehearsal.slice(-8)}`, affinities: [], priority: 0, mobility: 'fixed' as const, hint: null, pin: null };
+  return {
+    ...rest,
+    id,
+    ports: [],
+    spec: { ...spec, name: `${spec.name}-rehearsal`, placement, ports: [], hardware: { nics: [{ isolated_network: 'sealed-pool' }] } },
+    rehearsal: { ...mark, original: original.id, original_name: spec.name, ...(address !== undefined && { address }) },
   };
 }
 
@@ -738,6 +752,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   network_storage: networkStorageScene,
   synchronous: synchronousScene,
   backed_up: backupScene,
+  rehearsal: rehearsalScene,
   classroom: classroomScene,
   seven: sevenHostsScene,
   hardware: () =>
@@ -1026,6 +1041,26 @@ function storageScene(): PoolSnapshot {
         : { machine: host, instance: { ...instance, first_boot: { has_ended: true, errors } } };
     }),
   };
+}
+
+/** A rehearsal of `mail` is about to expire. */
+function rehearsalScene(): PoolSnapshot {
+  const inMinutes = (minutes: number) => new Date(Date.now() + minutes * 60_000).toISOString();
+  const mark = { rehearsal: fixtureId(5000), data_at: inMinutes(-1400), expires_at: inMinutes(40), is_expiring: true };
+  const warning = { kind: 'rehearsal_expiring', id: mark.rehearsal, name: 'rehearsal-00001388', expires_at: mark.expires_at } as const;
+
+  const common = { mib: 4 * GIB, user: 'ada', snapshots: [] };
+  const mail = { ...common, number: 3, host: 3, name: 'mail' };
+  const pool = buildPool(
+    [
+      { number: 2, name: 'atlas', gib: 30, clusterPeers: [{ machine: fixtureId(900_003), name: 'borea', state: 'up' }] },
+      { number: 3, name: 'borea', gib: 30, clusterPeers: [{ machine: fixtureId(900_002), name: 'atlas', state: 'up' }], problems: [warning] },
+    ],
+    [{ ...common, number: 1, host: 2, name: 'web' }, { ...common, number: 2, host: 2, name: 'db' }, mail],
+  );
+
+  const instances = [...pool.instances, { machine: fixtureId(3), instance: buildRehearsalCopy(fixtureId(100_004), buildInstance(mail), mark) }];
+  return { ...pool, machines: pool.machines.map((host) => withAllocations(host, instances)), instances };
 }
 
 /** The first host has backups, of which one fails. The second has none, and the third is unreachable. */

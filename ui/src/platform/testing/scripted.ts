@@ -76,6 +76,7 @@ import { isPoolsCommand, type PoolMembership } from './pools';
 import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { addObstacles, predictRecovery } from './recovery';
+import { isRehearsalCommand, ScriptedRehearsals } from './rehearsals';
 import { ScriptedRestorePoints } from './restorePoints';
 import { ScriptedRestoreTests } from './restoreTests';
 import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations, TINY } from './scenes';
@@ -184,6 +185,11 @@ export class ScriptedPlatform implements Platform {
   readonly labs = new ScriptedLabs(() => this.users.list());
   private readonly metricsListeners = new ScriptedMetricsListeners();
   private readonly disks = new ScriptedDisks({ pool: () => this.pool, update: (update) => this.updatePool(update), toError: (error) => this.toError(error) });
+  private readonly rehearsals = new ScriptedRehearsals({
+    pool: () => this.pool,
+    update: (update) => this.updatePool(update),
+    refuse: (command) => this.script.refuse?.(command),
+  });
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
     pool: () => this.pool,
@@ -341,6 +347,7 @@ export class ScriptedPlatform implements Platform {
     if (isImportCommand(command)) return this.imports.handle(command);
     if (isLabCommand(command)) return this.labs.handle(command);
     if (isPoolsCommand(command)) return this.pools?.handle(command);
+    if (isRehearsalCommand(command)) return this.rehearsals.handle(command);
     if (isUserCommand(command)) return this.users.handle(command);
     switch (command.name) {
       case 'window_open':
@@ -898,7 +905,7 @@ export class ScriptedPlatform implements Platform {
     const current = this.pool.instances.find((placed) => placed.instance.id === id);
     if (!current) throw this.toError({ code: 'instance_not_found', message: 'no such instance', details: { id } });
     if (action === 'delete') {
-      this.recycleBin = [buildRecycleBinItem(host, current.instance), ...this.recycleBin];
+      if (!current.instance.rehearsal) this.recycleBin = [buildRecycleBinItem(host, current.instance), ...this.recycleBin];
       this.updatePool({ removed: [id] });
       return null;
     }

@@ -1,6 +1,7 @@
 import { HARDWARE_BOUNDS, SPEC_BOUNDS } from '../../../api/generated/contract';
 import { hardwareDisabledReason, listCdDrives, type AddablePart } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
+import { sealedReason } from '../../../domain/rehearsal';
 import { useI18n } from '../../../i18n/useI18n';
 import { MenuButton, type MenuAction } from '../../../primitives/MenuButton';
 import { useSession } from '../../../session';
@@ -12,7 +13,8 @@ export function AddDeviceMenu({ context: { host, instance, image, config } }: { 
   const { tpm, devices = [], shared_folders: folders = [] } = config.hardware;
   const item = (part: AddablePart, count: number, max: number): MenuAction => {
     const full: Message = part === 'tpm' ? { key: 'hardware.add.tpm.exists' } : { key: 'hardware.add.full', values: { max } };
-    const reason = hardwareDisabledReason(host) ?? (count < max ? undefined : full);
+    const sealed = part === 'usb' || part === 'pci' ? sealedReason(instance) : undefined;
+    const reason = sealed ?? hardwareDisabledReason(host) ?? (count < max ? undefined : full);
     return {
       label: i18n.t(`hardware.add.${part}`),
       disabledReason: reason && i18n.format(reason),
