@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext, Retry};
-use api::{ClusterConfig, EnterPool, JoinClusterNetwork, NewMember, PoolMember};
+use api::{ApiRevision, ClusterConfig, EnterPool, JoinClusterNetwork, NewMember, PoolMember};
 use uuid::Uuid;
 
 /// For requests that time out while the host installs wireguard-go.
@@ -52,9 +52,31 @@ pub enum AdmissionError {
 impl HostAdmission<'_> {
     /// Makes the joiner enter the pool. Until [`admit`](Self::admit) succeeds, the pool does not know of it.
     pub async fn enter(&self, request: &EnterPool) -> Result<NewMember, AdmissionError> {
+        self.check_keeps_backups().await?;
+
         let enter = || self.joiner.enter_pool(self.context, request);
         let entered = WIREGUARD_RETRY.run(enter, ClientError::is_timeout).await;
         entered.map_err(AdmissionError::Joiner)
+    }
+
+    /// Any host may prune any repository, so each must know all of the retentions.
+    async fn check_keeps_backups(&self) -> Result<(), AdmissionError> {
+        let joiner = self.joiner.host(self.context).await;
+        let joiner = joiner.map_err(AdmissionError::Joiner)?;
+        if joiner.revision() >= ApiRevision::CURRENT {
+            return Ok(());
+        }
+
+        let backups = self.member.backups(self.context).await;
+        for status in backups.map_err(AdmissionError::Member)?.jobs.unwrap_or_default() {
+            let offsite = status.offsite.map(|offsite| offsite.copy.retention);
+            for retention in offsite.into_iter().chain([status.job.spec.retention]) {
+                let checked = joiner.check_retention(&joiner.hostname, retention);
+                checked
+                    .map_err(|error| AdmissionError::Joiner(ClientError::refused("join a pool", error)))?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the pool accept the joiner, and returns the cluster configuration.
