@@ -505,6 +505,7 @@ fn spawn_background_tasks(
         stop.clone(),
     ));
     tasks.spawn_boxed(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
+    tasks.spawn_boxed(Arc::clone(&api.instances).run_rehearsal_expiry(stop.clone()));
     tasks.spawn_boxed(crate::apps::run(
         Arc::clone(&api.instances),
         Arc::clone(&api.users),

@@ -187,6 +187,7 @@ pub async fn record_request(
             | AuditAction::StorageAdd
             | AuditAction::InstanceSet
             | AuditAction::BackupsRestore
+            | AuditAction::RehearsalCopy
     );
     let mut name_in_body = None;
     let response = if name_before.is_none() && names_its_subject {

@@ -70,6 +70,7 @@ mod protection;
 mod query;
 mod quotas;
 mod records;
+mod rehearsals;
 mod replication;
 mod request_id;
 mod restore_points;

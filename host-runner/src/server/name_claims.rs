@@ -34,7 +34,8 @@ use crate::state::tasks::requester;
 use crate::sys::spawn::SpawnBoxed as _;
 
 /// The operations that can give an instance a name.
-static NAMING_OPERATIONS: [&Operation; 5] = [
+static NAMING_OPERATIONS: [&Operation; 6] = [
+    &operations::ADD_REHEARSAL_COPY,
     &operations::CREATE_INSTANCE,
     &operations::CLONE_INSTANCE,
     &operations::RESTORE_DELETED_INSTANCE,
@@ -152,6 +153,11 @@ async fn requested_name(
             let id = parse_canonical_uuid(id)?;
             let former = api.instances.recycle_bin.get(id).map(|deleted| deleted.spec.name);
             (id, parse_json::<RestoreInstance>(body)?.name.or(former))
+        }
+        ["v1", "rehearsals", id, "copies"] => {
+            let request = parse_json::<api::RehearseInstance>(body)?;
+            let copy = api::rehearsal_copy_id(parse_canonical_uuid(id)?, request.instance);
+            (copy, Some(request.name))
         }
         ["v1", "imports", id] => {
             let spec = parse_json::<StartImport>(body)?.spec;

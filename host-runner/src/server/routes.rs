@@ -15,8 +15,8 @@ use super::{
     hardware, history, host_replacement, hosted_backups, instance_register, labs, live_migration, log,
     membership, metrics, mirrors, name_claims, names, notifications, openapi, overcommit, ownership,
     physical_disks, plans, pool_images, pool_moves, pool_restores, power, prometheus, protection, quotas,
-    records, replication, restore_points, restore_tests, revocations, screen, self_test, services, snapshots,
-    stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
+    records, rehearsals, replication, restore_points, restore_tests, revocations, screen, self_test,
+    services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -134,6 +134,8 @@ pub fn for_administrators() -> Vec<Route> {
         DELETE_SNAPSHOT => snapshots::delete,
         REVERT_SNAPSHOT => snapshots::revert,
         CLONE_INSTANCE => snapshots::clone_instance,
+        ADD_REHEARSAL_COPY => rehearsals::add_copy,
+        EXTEND_REHEARSAL => rehearsals::extend,
         SET_SNAPSHOT_SCHEDULE => snapshots::set_schedule,
         DISABLE_SNAPSHOT_SCHEDULE => snapshots::disable_schedule,
         GET_APP_PROJECT => apps::project,

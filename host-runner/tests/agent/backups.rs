@@ -86,6 +86,10 @@ impl BackupHost {
 
     async fn enable_backups(&self) -> ApiResponse {
         let key: RecoveryKey = self.post("key", json!({})).await.expect(StatusCode::OK);
+        self.enable_backups_with(&key).await
+    }
+
+    async fn enable_backups_with(&self, key: &RecoveryKey) -> ApiResponse {
         let config = json!({
             "folder": self.target.path(), "every_hours": 24, "daily": 7, "weekly": 0, "monthly": 0, "recovery_key": key.public,
         });

@@ -807,6 +807,7 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         has_outdated_cpu: false,
         restored: None,
         restoring: None,
+        rehearsal: None,
         lan_address: None,
         usage: None,
         copied_percent: None,

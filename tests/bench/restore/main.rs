@@ -35,7 +35,8 @@ type BenchResult<T> = Result<T, Box<dyn Error>>;
 const DEFAULT_DATA_MIB: u64 = 8192;
 const AWAIT_SERVER: &str = "timeout 900 sh -c \
     'until curl -sf --noproxy \"*\" --max-time 1 -o /dev/null http://127.0.0.1:18080/; do sleep 0.05; done'";
-const DISCARD: &str = "millpondctl instance delete shop --yes --wait; millpondctl recycle-bin purge shop --yes";
+const DISCARD: &str =
+    "millpondctl instance delete shop --yes --wait; millpondctl recycle-bin purge shop --yes";
 
 /// In seconds.
 struct Times {
@@ -136,14 +137,17 @@ impl Scene {
 
     /// Leaves the instance restored and running.
     fn measure_folder(&self) -> BenchResult<Times> {
-        let boot = self.time("boot", &format!("millpondctl instance start shop; {AWAIT_SERVER}"))?;
+        let boot = self.time(
+            "boot",
+            &format!("millpondctl instance start shop; {AWAIT_SERVER}"),
+        )?;
         self.pool.shell("mkdir backups")?;
         self.back_up_and_lose("--to $PWD/backups --key-file key")?;
 
         // The first use builds the appliance.
-        let fetch =
-            "millpondctl backup fetch shop sdb /small --to fetched; grep -q wanted fetched/small; rm -r fetched";
-        self.pool.shell(&format!("mkdir fetched; {fetch}; mkdir fetched"))?;
+        let fetch = "millpondctl backup fetch shop sdb /small --to fetched; grep -q wanted fetched/small; rm -r fetched";
+        self.pool
+            .shell(&format!("mkdir fetched; {fetch}; mkdir fetched"))?;
         let file = self.time("file", fetch)?;
         let restic = self.time_restic("restic", "backups/*/*/repository")?;
 
@@ -155,7 +159,9 @@ impl Scene {
             wait $restore"
         );
         let total = self.time("total", &restore)?;
-        let answer_ms: f64 = fs::read_to_string(self.pool.dir().join("answer_ms"))?.trim().parse()?;
+        let answer_ms: f64 = fs::read_to_string(self.pool.dir().join("answer_ms"))?
+            .trim()
+            .parse()?;
 
         Ok(Times {
             boot,

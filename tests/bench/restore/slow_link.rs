@@ -57,7 +57,11 @@ async fn connect(client: TcpStream, server: SocketAddr, [up, down]: [Line; 2]) -
     server.set_nodelay(true)?;
 
     let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
-    tokio::try_join!(forward(from_client, to_server, up), forward(from_server, to_client, down)).map(drop)
+    tokio::try_join!(
+        forward(from_client, to_server, up),
+        forward(from_server, to_client, down)
+    )
+    .map(drop)
 }
 
 async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, line: Line) -> io::Result<()> {

@@ -13,7 +13,7 @@ use crate::guest_console::run_in_guest;
 use crate::migration::migrate;
 
 /// The address of the host that [`TestHost::act_as_switch`] turns into a LAN.
-const ROUTER: &str = "198.19.7.254";
+pub const ROUTER: &str = "198.19.7.254";
 const GUEST_LAN_ADDRESS: &str = "198.19.7.50";
 const MAC: &str = "bc:24:11:a3:da:b1";
 
@@ -67,7 +67,7 @@ async fn configure(host: &AgentHost, id: Uuid, addresses: &[&str]) -> GuestStrea
     guest
 }
 
-async fn can_ping(guest: &mut GuestStream, arguments: &str) -> bool {
+pub async fn can_ping(guest: &mut GuestStream, arguments: &str) -> bool {
     let output = run_in_guest(guest, &format!("ping -c 1 -W 2 {arguments}")).await;
     output.contains(" 0% packet loss")
 }
@@ -92,7 +92,7 @@ async fn set_link(host: &AgentHost, id: Uuid, guest: &mut GuestStream, is_connec
 }
 
 /// Starts two hosts on one LAN and one cluster network. Also returns the LAN.
-async fn start_two_hosts() -> (AgentHost, AgentHost, TestHost) {
+pub async fn start_two_hosts() -> (AgentHost, AgentHost, TestHost) {
     let (atlas, borea) = (AgentHost::new(), AgentHost::new());
     let lan = connect_to_lan(&[&atlas, &borea]);
     form_cluster(&[&atlas, &borea]).await;

@@ -16,6 +16,9 @@ const DATA_AT: usize = 4 * MIB;
 /// A host that has lost the part of a backup with the data on its instance's second disk.
 struct Scene {
     host: BackupHost,
+    /// The agent's, as the test reaches it.
+    state_dir: PathBuf,
+    key: RecoveryKey,
     /// What that disk must contain in the end.
     expected: Vec<u8>,
     lost_packs: Vec<PathBuf>,
@@ -24,6 +27,11 @@ struct Scene {
 impl Scene {
     async fn start() -> Self {
         let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let state_dir = agent.state_dir().to_owned();
+        Self::start_on(agent, state_dir).await
+    }
+
+    async fn start_on(agent: TestAgent, state_dir: PathBuf) -> Self {
         let (instance, mut body) = (Uuid::now_v7(), tiny_request("shop"));
         (body.start, body.spec.engine) = (false, HypervisorRequest::Qemu);
         body.spec.disks = vec![DiskSpec::new(Mib(16)); 2];
@@ -36,7 +44,7 @@ impl Scene {
         let data: Vec<u8> = std::iter::repeat_with(rand::random).take(6 * MIB).collect();
         let mut expected = vec![0; 16 * MIB];
         expected[DATA_AT..][..data.len()].copy_from_slice(&data);
-        let disk = agent.state_dir().join(format!("instances/{instance}/disk-2.raw"));
+        let disk = state_dir.join(format!("instances/{instance}/disk-2.raw"));
         overwrite(&disk, DATA_AT as u64, &data);
 
         let target = tempfile::tempdir().unwrap();
@@ -46,7 +54,8 @@ impl Scene {
             instance,
             data,
         };
-        host.enable_backups().await.expect::<BackupStatus>(StatusCode::OK);
+        let key: RecoveryKey = host.post("key", json!({})).await.expect(StatusCode::OK);
+        (host.enable_backups_with(&key).await).expect::<BackupStatus>(StatusCode::OK);
         let first = host.wait_for_status("the first backup exists", |status| {
             last_backup_time(status).is_some()
         });
@@ -65,6 +74,8 @@ impl Scene {
 
         let scene = Self {
             host,
+            state_dir,
+            key,
             expected,
             lost_packs,
         };
@@ -88,7 +99,10 @@ impl Scene {
     async fn restore(&self) -> Uuid {
         let requested = self.host.request_restore("copy", None).await;
         requested.expect::<BackupStatus>(StatusCode::ACCEPTED);
+        self.wait_for_guest().await
+    }
 
+    async fn wait_for_guest(&self) -> Uuid {
         let id = eventually("the instance exists", BOOT_TIMEOUT, async || {
             let status: BackupStatus = self.host.agent.get("/v1/backups").await;
             assert_eq!(status.problem, None);
@@ -132,7 +146,7 @@ impl Scene {
         agent.stop_instance(id, &StopInstance::graceful()).await;
         agent.wait_for_state(id, RunState::Stopped).await;
 
-        let dir = agent.state_dir().join(format!("instances/{id}"));
+        let dir = self.state_dir.join(format!("instances/{id}"));
         assert!(read_disk(&dir, 1) == self.expected);
         let mut names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
         assert_eq!(
@@ -203,7 +217,107 @@ async fn guest_runs_before_its_data_is_back_and_waits_for_what_it_needs() {
 }
 
 mod long {
+    use super::super::remote_targets::SftpSite;
     use super::*;
+    use crate::full_disk::{agent_on_small_disk, fill_disk};
+
+    impl Scene {
+        /// Restores the newest backup from a place, and has the guest write to its disk.
+        async fn restore_and_write(&mut self, place: Value) -> Uuid {
+            let newest = self.host.list_backups().await.remove(0);
+            let request = json!({
+                "backup": newest.backup, "machine": newest.machine, "instance": newest.instance, "new_name": "copy",
+                "place": place,
+            });
+            (self.host.post("restore", request).await).expect::<BackupStatus>(StatusCode::ACCEPTED);
+            let id = self.wait_for_guest().await;
+
+            let mut console = Console::open_shell(&self.host.agent, id).await;
+            self.begin_write(&mut console, DATA_AT + MIB, 64 << 10).await;
+            console.read_until("written").await;
+            id
+        }
+
+        async fn wait_for_restore(&self, id: Uuid, condition: impl Fn(&api::RestoreStatus) -> bool) {
+            eventually("the restore has the expected state", BOOT_TIMEOUT, async || {
+                let restoring = self.host.agent.instance(id).await.restoring;
+                restoring.is_none_or(|status| condition(&status)).then_some(())
+            })
+            .await;
+        }
+    }
+
+    #[tokio::test]
+    async fn data_arrives_in_its_reserved_space_although_the_disk_has_filled_up() {
+        let (agent, state_dir) = agent_on_small_disk().await;
+        let mut scene = Scene::start_on(agent, state_dir).await;
+        let id = scene.restore_and_write(json!({})).await;
+
+        let filler = scene.state_dir.join("ballast");
+        fill_disk(&filler);
+        scene.set_data_available(true);
+        scene
+            .wait_for_restore(id, |status| status.percent == Some(100))
+            .await;
+
+        fs::remove_file(filler).unwrap();
+        scene.wait_until_restored(id).await;
+        scene.assert_disk_is_backup_with_writes(id).await;
+    }
+
+    #[tokio::test]
+    async fn restore_from_an_sftp_server_outlasts_its_outage_and_keeps_its_target() {
+        let (mut scene, mut nas) = (Scene::start().await, SftpSite::start());
+        let backups = scene.host.target.path().join("millpond-backups");
+        std::os::unix::fs::symlink(backups, nas.dir.path().join("millpond-backups")).unwrap();
+        let folder = nas.add_to(&scene.host.agent).await;
+        let place = json!({"folder": folder, "key": scene.key.private});
+        let id = scene.restore_and_write(place).await;
+
+        let path = folder.replace("target:", "/v1/backup-targets/");
+        let refused = scene.host.agent.call(Method::DELETE, &path, "").await;
+        refused.expect_error(StatusCode::CONFLICT, ErrorCode::RestoreIncomplete);
+
+        let lacks_a_pack = scene.host.agent.instance(id).await.restoring.unwrap().problem;
+        nas.lock_out();
+        scene
+            .wait_for_restore(id, |status| status.problem != lacks_a_pack)
+            .await;
+        scene.set_data_available(true);
+        nas.install_key_of(&scene.host.agent).await;
+
+        scene.wait_until_restored(id).await;
+        scene.assert_disk_is_backup_with_writes(id).await;
+    }
+
+    #[tokio::test]
+    async fn damaged_backup_is_completed_from_a_copy_at_another_target() {
+        let (mut scene, mut nas) = (Scene::start().await, SftpSite::start());
+        scene.set_data_available(true);
+        let mut copy = Command::new("cp");
+        copy.arg("-r")
+            .arg(scene.host.target.path().join("millpond-backups"));
+        assert!(copy.arg(nas.dir.path()).status().unwrap().success());
+
+        for pack in &scene.lost_packs {
+            overwrite(pack, MIB as u64, b"damaged");
+        }
+        let id = scene.restore().await;
+        let guest = guest_pid(id);
+        scene
+            .wait_for_restore(id, |status| status.problem.is_some())
+            .await;
+        assert!(scene.host.agent.instance(id).await.restoring.is_some());
+
+        let mut console = Console::open_shell(&scene.host.agent, id).await;
+        scene.begin_write(&mut console, DATA_AT + 5 * MIB, 64 << 10).await;
+        console.read_until("written").await;
+
+        nas.add_to(&scene.host.agent).await;
+        scene.wait_until_restored(id).await;
+        assert_eq!(guest_pid(id), guest);
+        scene.assert_disk_is_backup_with_writes(id).await;
+    }
 
     #[tokio::test]
     async fn guest_reads_through_a_new_agent_after_the_old_one_was_killed() {

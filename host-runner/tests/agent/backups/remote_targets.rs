@@ -138,15 +138,15 @@ async fn fault(agent: &TestAgent, id: Uuid, target: &Value) -> Option<RemoteTarg
 }
 
 /// An SFTP server for one target. It keeps its port, its files and its authorized keys when it is restarted.
-struct SftpSite {
+pub(super) struct SftpSite {
     id: Uuid,
     options: SshServerOptions,
     server: Option<SshServer>,
-    dir: TempDir,
+    pub dir: TempDir,
 }
 
 impl SftpSite {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let options = SshServerOptions {
             port: SshServer::free_port().unwrap(),
             listen: "127.0.0.1",
@@ -166,7 +166,13 @@ impl SftpSite {
         self.server = Some(server.restart(ExecTarget::Local, &self.options).unwrap());
     }
 
-    async fn install_key_of(&mut self, agent: &TestAgent) {
+    /// Ends all connections, and refuses new ones until a key is installed.
+    pub fn lock_out(&mut self) {
+        self.options.authorized_keys.clear();
+        self.restart();
+    }
+
+    pub async fn install_key_of(&mut self, agent: &TestAgent) {
         let key: RemoteTargetKey = agent
             .get(&format!("/v1/backup-targets/{}/ssh-key", self.id))
             .await;
@@ -185,7 +191,7 @@ impl SftpSite {
     }
 
     /// Takes the steps of a user who adds the target, and returns the folder that names it.
-    async fn add_to(&mut self, agent: &TestAgent) -> String {
+    pub async fn add_to(&mut self, agent: &TestAgent) -> String {
         self.install_key_of(agent).await;
         let failure = test_target(agent, self.id, &self.target(None)).await.unwrap();
         save_target(agent, self.id, &self.target(Some(&failure.host_key.unwrap().key))).await

@@ -111,9 +111,9 @@ impl BackupManager {
         self.wake_backups.notify_one();
     }
 
-    /// Like [`suspect_damage_at`](Self::suspect_damage_at), after a restore without a source.
-    pub(super) fn suspect_damage(&self) {
-        if let Some(setup) = self.current_setup() {
+    /// Like [`suspect_damage_at`](Self::suspect_damage_at), if a restore has read one of this host's own repositories.
+    pub(super) fn suspect_damage(&self, source: &super::target::BackupTarget) {
+        if let Some(setup) = self.setups().into_iter().find(|setup| setup.target == *source) {
             self.suspect_damage_at(setup.destination());
         }
     }

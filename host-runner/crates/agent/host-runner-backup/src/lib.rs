@@ -599,10 +599,17 @@ impl BackupManager {
     /// Queues the restore of one instance.
     ///
     /// # Errors
-    /// Fails if another restore is in progress, the name is taken, the instance runs on another host, or the
+    /// Fails if the instance is queued already, the name is taken, the instance runs on another host, or the
     /// repository cannot be opened.
     pub async fn restore(&self, request: impl Into<api::RestoreOptions>) -> Result<(), BackupError> {
         let request = request.into();
+        self.check_restore(&request).await?;
+
+        let restore = self.prepare_restore(request).await?;
+        self.enqueue_restores(vec![restore])
+    }
+
+    async fn check_restore(&self, request: &api::RestoreOptions) -> Result<(), BackupError> {
         if let Some(name) = &request.new_name {
             check_name(name).map_err(|rule| ReplicationError::from(InstanceError::from(rule)))?;
             let check_name_is_free =
@@ -621,8 +628,7 @@ impl BackupManager {
                 pools.data_dir(storage)?;
             }
         }
-        let restore = self.prepare_restore(request).await?;
-        self.enqueue_restores(vec![restore])
+        Ok(())
     }
 }
 

@@ -61,7 +61,8 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Fails if an instance here or on one of `hosts` is being restored from a target. It could never be completed.
+    /// Fails if an instance here or on one of `hosts` is being restored from a target. It would stall until the target is
+    /// added again.
     async fn ensure_no_restore_reads(
         &self,
         destination: &BackupDestination,
@@ -80,7 +81,7 @@ impl BackupManager {
             instance
                 .restoring
                 .as_ref()
-                .is_some_and(|restore| restore.target == target)
+                .is_some_and(|restore| restore.remote_target == destination.remote_target())
         };
         let Some(instance) = here.into_iter().chain(elsewhere.flatten()).find(reads_target) else {
             return Ok(());

@@ -10,7 +10,6 @@ use super::integrity::LastCheck;
 use super::job_rules::{self, Schedules};
 use super::restic::ResticRepository;
 use super::restore::OpenRepository;
-use super::restore_queue::RestoreSource;
 use super::settings::{OwnRepository, RepositoryState, TargetConfig};
 use super::target::BackupTarget;
 use super::{
@@ -105,11 +104,6 @@ impl BackupManager {
         setups.find(|setup| setup.destination() == target)
     }
 
-    /// Returns the repository of a restore that has no [source](RestoreSource): the host had only this one.
-    pub(crate) fn current_setup(&self) -> Option<BackupSetup> {
-        self.setups().into_iter().next()
-    }
-
     /// Returns this host's repository at the target that has an instance's newest backup.
     pub(crate) fn setup_with_newest_backup(&self, instance: Uuid) -> Option<BackupSetup> {
         self.setups().into_iter().max_by_key(|setup| {
@@ -123,26 +117,19 @@ impl BackupManager {
     /// Opens those of this host's repositories whose target responds.
     pub(crate) async fn open_own_repositories(&self) -> Result<Vec<OpenRepository>, BackupError> {
         self.ensure_settings_are_readable()?;
-        let setups = self.setups();
-        let has_several = setups.len() > 1;
 
         let mut opened = Vec::new();
         let mut last_error = BackupError::NoBackups;
-        for setup in setups {
+        for setup in self.setups() {
             if let Err(error) = self.ensure_remote_is_reachable(&setup.target).await {
                 last_error = error;
                 continue;
             }
 
-            let source = has_several.then(|| RestoreSource {
-                target: setup.target.clone(),
-                password: setup.repository.password.clone(),
-            });
             opened.push(OpenRepository {
                 owner: self.owner(),
                 target: setup.target,
                 repository: setup.repository,
-                source,
             });
         }
 

@@ -55,6 +55,10 @@ impl BackupManager {
             .filter(InstanceRecord::is_resident);
         let record = record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?;
 
+        if record.intent.rehearsal.is_some() {
+            return Err(crate::compute::seal::sealed(&record).to_api());
+        }
+
         let queued = Box::pin(self.queue_backup_of(&record, request.target)).await;
         queued.map_err(|error| error.to_api())?;
 

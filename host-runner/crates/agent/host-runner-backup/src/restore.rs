@@ -26,13 +26,15 @@ use super::stream::{UnpackRequest, runs_on_qemu};
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
 use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
 use crate::cluster::instance_register::names::name_for_recovery;
-use crate::compute::spec_copy::can_disconnect;
+use crate::compute::rehearsal::CopyOrder;
+use crate::compute::spec_copy::{can_disconnect, restored_copy};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::replication::check_kind_of_host;
 use crate::state::manifest::InstanceManifest;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{create_private_dir, remove_dir_if_exists};
+use crate::sys::steady_clock::trusted_now;
 use crate::users::quota::charge_for_manifest;
 
 /// Contains an empty marker directory for each instance being unpacked, so that the next agent can clean up
@@ -56,8 +58,16 @@ pub struct OpenRepository {
     pub owner: RepositoryOwner,
     pub target: BackupTarget,
     pub repository: ResticRepository,
-    /// Location and password for reopening the repository; `None` for this host's own.
-    pub source: Option<RestoreSource>,
+}
+
+impl OpenRepository {
+    /// Returns what is needed to open it again.
+    pub fn source(&self) -> RestoreSource {
+        RestoreSource {
+            target: self.target.clone(),
+            password: self.repository.password.clone(),
+        }
+    }
 }
 
 impl BackupManager {
@@ -111,12 +121,8 @@ impl BackupManager {
             };
             repositories.push(OpenRepository {
                 owner: discovered.owner,
-                repository: self.repository(&discovered.target, password.clone()),
-                target: discovered.target.clone(),
-                source: Some(RestoreSource {
-                    target: discovered.target,
-                    password,
-                }),
+                repository: self.repository(&discovered.target, password),
+                target: discovered.target,
             });
         }
         if repositories.is_empty() {
@@ -138,20 +144,19 @@ impl BackupManager {
         location: &BackupLocation,
         owner: Uuid,
         backup: &str,
-    ) -> Result<(ResticRepository, Option<RestoreSource>), BackupError> {
+    ) -> Result<(ResticRepository, RestoreSource), BackupError> {
         if location_destination(location).is_none() {
             self.fetch_unknown_restore_point(backup).await;
             if let Some((target, password)) = self.source_of(backup)? {
                 self.ensure_repository_exists(&target).await?;
                 let repository = self.repository(&target, password.clone());
-                return Ok((repository, Some(RestoreSource { target, password })));
+                return Ok((repository, RestoreSource { target, password }));
             }
         }
         let mut opened = self.open_repositories(location).await?.into_iter();
         let opened = opened.find(|opened| opened.owner.id == owner);
-        opened
-            .map(|opened| (opened.repository, opened.source))
-            .ok_or(BackupError::NoBackups)
+        let opened = opened.ok_or(BackupError::NoBackups)?;
+        Ok((opened.repository.clone(), opened.source()))
     }
 
     /// Reports an unusable remote target with its cause. restic would retry for up to 15 minutes.
@@ -203,8 +208,9 @@ impl BackupManager {
             },
             name: name.unwrap_or_default(),
             backup: request.backup,
-            source,
+            source: Some(source),
             new_name: request.new_name,
+            rehearsal: None,
             storage: request.storage,
             storages: request.storages,
             preserve_run_state: false,
@@ -215,6 +221,36 @@ impl BackupManager {
             is_id_released: false,
             error: None,
         })
+    }
+
+    /// Queues the restore of a backup as a copy in a rehearsal. Does nothing if it is queued already.
+    pub async fn rehearse_backup(
+        &self,
+        order: CopyOrder,
+        backup: String,
+        machine: Uuid,
+    ) -> Result<(), BackupError> {
+        let request = RestoreOptions {
+            backup,
+            machine,
+            instance: order.request.instance,
+            place: BackupLocation::default(),
+            new_name: Some(order.request.name.clone()),
+            storage: None,
+            storages: Vec::new(),
+        };
+        self.check_restore(&request).await?;
+
+        let restore = PendingRestore {
+            id: order.copy_id(),
+            rehearsal: Some(Box::new(order)),
+            ..self.prepare_restore(request).await?
+        };
+        let is_queued = |queued: &PendingRestore| queued.id == restore.id && queued.is_active();
+        if lock(&self.settings).restore_queue.iter().any(is_queued) {
+            return Ok(());
+        }
+        self.enqueue_restores(vec![restore])
     }
 
     /// A restored instance overwrites the replica of the one that it replaces, which normally keeps its own disks.
@@ -262,13 +298,10 @@ impl BackupManager {
         let result = self.unpack_and_promote(restore, &marker).await;
         let removed = spawn_blocking_thread(move || remove_dir_if_exists(&marker)).await;
         self.restore_progress.reset(0);
-        if restore.source.is_none()
-            && matches!(
-                result,
-                Err(BackupError::Unreadable { .. } | BackupError::Damaged { .. })
-            )
+        if let Err(BackupError::Unreadable { .. } | BackupError::Damaged { .. }) = result
+            && let Ok(source) = self.source_for(restore)
         {
-            self.suspect_damage();
+            self.suspect_damage(&source.target);
         }
         self.streams.wake.notify_one();
         if result.is_err() {
@@ -296,10 +329,14 @@ impl BackupManager {
         let manifest = parse_manifest(&contents.offer)?;
         check_kind_of_host(&self.instances, &manifest)?;
         let name = self.claim_name(restore, &manifest.spec).await?;
-        self.check_quota(restore, &contents.offer).await?;
         let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storages = self.choose_storages(restore, &contents.offer).await?;
-        self.restore_group_firewall(id, &contents.offer).await?;
+
+        // A copy in a rehearsal leaves the original's group, and with it its owner and its rules.
+        if restore.rehearsal.is_none() {
+            self.check_quota(restore, &contents.offer).await?;
+            self.restore_group_firewall(id, &contents.offer).await?;
+        }
         let replica_guard = self.replication.replicas.lock_replica(id).await;
 
         let (store, marker, chosen) = (
@@ -333,22 +370,11 @@ impl BackupManager {
             offer.retain_images(|_| false);
         }
         raise_epoch(&mut offer, restore.epoch_floor);
-        if let Some(stored) = offer.instance.pointer_mut("/spec/name") {
-            *stored = name.into();
-        }
-        let (store, new_name) = (self.replication.replicas.clone(), restore.new_name.clone());
-        let backup = backup.clone();
-        let stored = spawn_blocking_thread(move || {
-            store.import_backup(
-                id,
-                (&backup, stream),
-                offer,
-                storages,
-                new_name.as_deref(),
-                &local,
-            )
-        });
-        stored.await??;
+        set_identity(&mut offer, restore, name)?;
+
+        let (store, backup) = (self.replication.replicas.clone(), backup.clone());
+        let import = move || store.import_backup(id, (&backup, stream), offer, storages, &local);
+        spawn_blocking_thread(import).await??;
         self.upload_to_ceph(id, on_ceph).await?;
         drop(replica_guard);
 
@@ -368,7 +394,7 @@ impl BackupManager {
         }
 
         let start = match restore.new_name {
-            Some(_) => can_disconnect(spec),
+            Some(_) => restore.rehearsal.is_some() || can_disconnect(spec),
             None => !restore.preserve_run_state || self.was_running(id),
         };
         if restore.preserve_run_state && start {
@@ -399,7 +425,7 @@ impl BackupManager {
             return Ok(source.clone());
         }
 
-        let setup = self.current_setup().ok_or(BackupError::NoBackups)?;
+        let setup = self.setups().into_iter().next().ok_or(BackupError::NoBackups)?;
         Ok(RestoreSource {
             target: setup.target,
             password: setup.repository.password,
@@ -539,6 +565,28 @@ impl BackupManager {
             );
         }
     }
+}
+
+/// Gives the instance in `offer` its `name`, and makes it the copy that `restore` asks for, if any.
+fn set_identity(offer: &mut ReplicaOffer, restore: &PendingRestore, name: String) -> Result<(), BackupError> {
+    if restore.new_name.is_none() {
+        if let Some(stored) = offer.instance.pointer_mut("/spec/name") {
+            *stored = name.into();
+        }
+        return Ok(());
+    }
+
+    let original = parse_manifest(offer)?
+        .into_record()
+        .ok_or_else(|| BackupError::Damaged {
+            reason: "the instance manifest is invalid".to_owned(),
+        })?;
+    let copy = match &restore.rehearsal {
+        Some(order) => order.restored_copy(original, offer.taken_at, trusted_now()),
+        None => restored_copy(original, restore.id, name, now()),
+    };
+    offer.instance = serde_json::json!(InstanceManifest::from_record(&copy));
+    Ok(())
 }
 
 pub fn parse_manifest(offer: &ReplicaOffer) -> Result<InstanceManifest, BackupError> {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::target::BackupTarget;
 use super::{BackupError, BackupManager, lock};
+use crate::compute::rehearsal::CopyOrder;
 use crate::state::manifest::InstanceManifest;
 use crate::state::tasks::{TaskKey, TaskOutcome};
 use crate::sys::clock::now;
@@ -29,10 +30,13 @@ pub struct PendingRestore {
     pub name: String,
     /// restic snapshot ID.
     pub backup: String,
-    /// The repository to read; `None` for this host's own.
+    /// The repository to read. Release 0.4.0 has stored `None` for the host's only one.
     pub source: Option<RestoreSource>,
     /// Name of the new instance; `None` for an in-place restore.
     pub new_name: Option<String>,
+    /// Present if that instance is a copy in a rehearsal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Box<CopyOrder>>,
     /// The storage pool that the user chose for the disks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<String>,
@@ -96,6 +100,24 @@ impl PendingRestore {
     }
 }
 
+/// Returns whether the `restores` were added. They are not if an active one has the same instance or name.
+fn add_to_queue(queue: &mut Vec<PendingRestore>, restores: Vec<PendingRestore>) -> bool {
+    let is_repeated = |queued: &PendingRestore| {
+        let has_same_name = |new: &PendingRestore| !new.name.is_empty() && new.name == queued.name;
+        queued.is_active()
+            && restores
+                .iter()
+                .any(|new| new.id == queued.id || has_same_name(new))
+    };
+    if queue.iter().any(is_repeated) {
+        return false;
+    }
+
+    queue.retain(PendingRestore::is_active);
+    queue.extend(restores);
+    true
+}
+
 /// Counts an agent restart against the first active restore, and fails it at the limit. The others had not
 /// started.
 pub fn record_interruption(queue: &mut [PendingRestore]) {
@@ -112,20 +134,15 @@ pub fn record_interruption(queue: &mut [PendingRestore]) {
 }
 
 impl BackupManager {
-    /// Replaces the queue with these restores, discarding earlier failures.
+    /// Adds these restores to the queue, discarding earlier failures.
     ///
     /// # Errors
-    /// Fails if a restore is in progress, or if the queue cannot be persisted.
+    /// Fails if one of the instances or names is queued already, or if the queue cannot be persisted.
     pub(super) fn enqueue_restores(&self, restores: Vec<PendingRestore>) -> Result<(), BackupError> {
         let ids: Vec<Uuid> = restores.iter().map(|restore| restore.id).collect();
-        let mut is_busy = false;
-        self.update_settings(|settings| {
-            is_busy = settings.restore_queue.iter().any(PendingRestore::is_active);
-            if !is_busy {
-                settings.restore_queue = restores;
-            }
-        })?;
-        if is_busy {
+        let mut is_added = false;
+        self.update_settings(|settings| is_added = add_to_queue(&mut settings.restore_queue, restores))?;
+        if !is_added {
             return Err(BackupError::RestoreInProgress);
         }
 
@@ -200,7 +217,7 @@ impl BackupManager {
             if let Err(error) = &result {
                 tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "restore failed");
             }
-            let has_succeeded = result.is_ok();
+            let failure = result.as_ref().err().map(BackupError::to_api);
             self.update_settings_or_log(|settings| match result {
                 Ok(()) => settings.restore_queue.retain(|restore| restore.id != id),
                 Err(error) => {
@@ -216,10 +233,11 @@ impl BackupManager {
             });
 
             // A stream takes over the task. It looks at the queue after it has changed the record, so one of the two
-            // ends the task.
-            let record = self.instances.registry.get(id).await;
-            if has_succeeded && !record.is_some_and(|record| record.is_restoring()) {
-                let task = TaskKey::for_id(TaskKind::Restore, id);
+            // ends the task. A failure cannot wait for the next report, because a new request discards its entry.
+            let task = TaskKey::for_id(TaskKind::Restore, id);
+            if let Some(error) = failure {
+                self.instances.task_log.finish(&task, TaskOutcome::Failed(error));
+            } else if !(self.instances.registry.get(id).await).is_some_and(|record| record.is_restoring()) {
                 self.instances.task_log.finish(&task, TaskOutcome::Succeeded);
             }
 
@@ -258,15 +276,15 @@ impl BackupManager {
 mod tests {
     use super::*;
 
-    #[test]
-    fn repeatedly_interrupted_restore_is_aborted() {
-        let restore = PendingRestore {
+    fn restore(name: &str) -> PendingRestore {
+        PendingRestore {
             epoch_floor: 0,
             id: Uuid::now_v7(),
-            name: "web-1".to_owned(),
+            name: name.to_owned(),
             backup: "c0ffee".to_owned(),
             source: None,
             new_name: None,
+            rehearsal: None,
             storage: None,
             storages: Vec::new(),
             preserve_run_state: false,
@@ -275,8 +293,31 @@ mod tests {
             displaced: None,
             is_id_released: false,
             error: None,
+        }
+    }
+
+    #[test]
+    fn restore_waits_behind_others_unless_it_repeats_one() {
+        let (web, mut failed) = (restore("web"), restore("db"));
+        failed.error = Some(BackupError::NoBackups.to_api());
+        let mut queue = vec![failed, web.clone()];
+
+        let same_instance = PendingRestore {
+            id: web.id,
+            ..restore("")
         };
-        let mut queue = [restore.clone(), restore];
+        assert!(!add_to_queue(&mut queue, vec![same_instance]));
+        assert!(!add_to_queue(&mut queue, vec![restore("web")]));
+        assert_eq!(queue.len(), 2);
+
+        let again = restore("db");
+        assert!(add_to_queue(&mut queue, vec![again.clone()]));
+        assert_eq!(queue, [web, again]);
+    }
+
+    #[test]
+    fn repeatedly_interrupted_restore_is_aborted() {
+        let mut queue = [restore("web"), restore("db")];
         for _ in 1..INTERRUPTIONS_MAX {
             record_interruption(&mut queue);
             assert!(queue[0].is_active());

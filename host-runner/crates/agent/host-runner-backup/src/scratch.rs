@@ -2,14 +2,16 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::storage_choice::StorageWish;
 use api::{Mib, ReplicaOffer};
 use uuid::Uuid;
 
 use super::placement::usable_space;
-use super::reading::BackupContents;
+use super::reading::{BackupContents, BackupFile};
 use super::restore::parse_manifest;
+use super::stream::{files_for_start, runs_on_qemu};
 use super::unpack::{Destination, RestoreProgress, Unpacking};
 use super::{BackupError, BackupManager};
 use crate::host::fs_usage;
@@ -29,10 +31,12 @@ pub struct UnpackedBackup {
     /// The storage that has the directory.
     storage: Option<String>,
     pub offer: ReplicaOffer,
+    /// The layers, if they are fetched only as far as they are read.
+    pub on_demand: Option<Arc<Unpacking>>,
 }
 
 impl UnpackedBackup {
-    /// Returns the directory, which has every file of the backup. Callers may add files of their own.
+    /// Returns the directory, which has the files of the backup. Callers may add files of their own.
     pub fn dir(&self) -> &Path {
         &self.dir.0
     }
@@ -147,9 +151,12 @@ impl BackupManager {
         }
     }
 
-    /// Chooses one storage for all files of a backup, as a restore would for its largest disk.
-    async fn choose_scratch_storage(&self, offer: &ReplicaOffer) -> Result<Option<String>, BackupError> {
-        let data = offer.files.iter().map(|file| file.size_mib).sum();
+    /// Chooses one storage for `data` from a backup, as a restore would for its largest disk.
+    async fn choose_scratch_storage(
+        &self,
+        offer: &ReplicaOffer,
+        data: Mib,
+    ) -> Result<Option<String>, BackupError> {
         let disks = parse_manifest(offer)?.spec.disks;
         let largest = disks.iter().max_by_key(|disk| disk.size_mib);
         let wish = StorageWish::Preferred(largest.and_then(|disk| disk.storage.as_deref()));
@@ -165,7 +172,8 @@ impl BackupManager {
             })
     }
 
-    /// Unpacks a backup into a new scratch directory. Dropping the future cancels it and removes the directory.
+    /// Unpacks what a guest needs to start into a new scratch directory. Dropping the future cancels it and removes the
+    /// directory.
     ///
     /// Waits for a running restore or unpacking, so that each finds the space that it has checked for.
     ///
@@ -177,27 +185,41 @@ impl BackupManager {
         progress: &RestoreProgress,
     ) -> Result<UnpackedBackup, BackupError> {
         let _restore_guard = self.restore_lock.lock().await;
-        let storage = self.choose_scratch_storage(&contents.offer).await?;
+        let manifest = parse_manifest(&contents.offer)?;
+        let is_on_demand = runs_on_qemu(&manifest);
+
+        let for_start = files_for_start(&contents, &manifest, &self.instances.admission.images);
+        let is_needed = |name: &String| !is_on_demand || for_start.contains(name);
+        let (first, later): (Vec<_>, Vec<_>) =
+            (contents.files.clone().into_iter()).partition(|(name, _)| is_needed(name));
+
+        let needed = contents.offer.files.iter().filter(|file| is_needed(&file.name));
+        let data = needed.map(|file| file.size_mib).sum();
+        let storage = self.choose_scratch_storage(&contents.offer, data).await?;
 
         let (scratch, chosen) = (self.scratch.clone(), storage.clone());
-        let sources = contents.files;
         let prepare = move || {
             let dir = scratch.create_dir(chosen.as_deref())?;
-            let files = sources
-                .into_iter()
-                .map(|(name, source)| Ok((Destination::new(&dir.0, &name)?, source)));
-            files.collect::<Result<_, FileError>>().map(|files| (dir, files))
+            let place = |files: Vec<(String, BackupFile)>| -> Result<Vec<_>, FileError> {
+                let with_destination =
+                    |(name, source): (String, _)| Ok((Destination::new(&dir.0, &name)?, source));
+                files.into_iter().map(with_destination).collect()
+            };
+            let (first, later) = (place(first)?, place(later)?);
+            Ok::<_, FileError>((dir, first, later))
         };
-        let (dir, files) = spawn_blocking_thread(prepare).await??;
-        Unpacking::create(files, &self.streams.demand)
-            .await?
-            .complete(progress)
-            .await?;
+        let (dir, first, later) = spawn_blocking_thread(prepare).await??;
+
+        let demand = &self.streams.demand;
+        Unpacking::create(first, demand).await?.complete(progress).await?;
+        let later = Unpacking::create(later, demand).await?;
+        later.fetch_headers().await?;
 
         Ok(UnpackedBackup {
             dir,
             storage,
             offer: contents.offer,
+            on_demand: is_on_demand.then_some(later),
         })
     }
 }

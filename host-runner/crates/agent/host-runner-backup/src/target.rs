@@ -105,6 +105,23 @@ impl BackupTarget {
     pub fn in_dir(dir: &Path, owner: Uuid) -> Self {
         Self::Directory(dir.join(BACKUPS_DIR).join(owner.to_string()))
     }
+
+    /// Returns the host whose backups it stores.
+    pub fn owner(&self) -> Option<Uuid> {
+        match self {
+            Self::Directory(dir) => dir.file_name()?.to_str()?.parse().ok(),
+            Self::Host { owner, .. } | Self::Remote { owner, .. } => Some(*owner),
+            Self::Locked { point, .. } => Some(point.info.host),
+        }
+    }
+
+    /// Returns the ID of its remote target, if it is on one.
+    pub fn remote_target(&self) -> Option<Uuid> {
+        match self {
+            Self::Remote { target, .. } | Self::Locked { target, .. } => Some(*target),
+            Self::Directory(_) | Self::Host { .. } => None,
+        }
+    }
 }
 
 impl BackupManager {

@@ -24,6 +24,7 @@ pub mod inventory;
 pub mod membership;
 mod polling;
 pub mod recovery;
+pub mod rehearsal;
 pub mod snapshots;
 pub mod template_file;
 pub mod upload;

@@ -1,9 +1,10 @@
-//! Clones and images of an instance's present state. A host makes both from a snapshot, which is deleted afterwards.
+//! Clones, rehearsals and images of an instance's present state. A host makes them from a snapshot, which is deleted
+//! afterwards.
 
 use api::client::{Client, ClientError, RequestContext};
 use api::{
-    ApiError, CloneInstance, DiskSnapshot, DownloadImage, DownloadStep, ErrorCode, Instance, RunState,
-    TakeSnapshot, Task, TaskKind, TemporarySnapshot,
+    ApiError, CloneInstance, DiskSnapshot, DownloadImage, DownloadStep, ErrorCode, Instance, RehearsalSource,
+    RehearseInstance, RunState, TakeSnapshot, Task, TaskKind, TemporarySnapshot,
 };
 use uuid::Uuid;
 
@@ -85,14 +86,46 @@ pub(crate) async fn clone_instance(
         client
             .clone_instance(context, snapshot.instance, snapshot.id, request)
             .await?;
-
-        // The clone needs the snapshot until it has its disks.
-        let has_left_creation = |clone: &Instance| clone.state != RunState::Creating;
-        poll(|| client.instance(context, request.id), has_left_creation).await?;
-        Ok(())
+        wait_for_disks(client, context, request.id).await
     };
 
     with_snapshot(client, context, snapshot, clone).await
+}
+
+/// A clone needs its snapshot until it has its disks.
+async fn wait_for_disks(client: &Client, context: &RequestContext, clone: Uuid) -> Result<(), ClientError> {
+    let has_left_creation = |clone: &Instance| clone.state != RunState::Creating;
+    poll(|| client.instance(context, clone), has_left_creation)
+        .await
+        .map(drop)
+}
+
+/// Makes one copy in a rehearsal, and returns once it can start.
+pub(crate) async fn add_rehearsal_copy(
+    client: &Client,
+    context: &RequestContext,
+    rehearsal: Uuid,
+    request: &RehearseInstance,
+) -> Result<(), ClientError> {
+    let add = client.add_rehearsal_copy(context, rehearsal, request);
+
+    if let RehearsalSource::Snapshot(id) = request.source {
+        let snapshot = TemporarySnapshot {
+            id,
+            ..temporary(request.instance, &request.name)
+        };
+        let copy = async { wait_for_disks(client, context, add.await?.id).await };
+        return Box::pin(with_snapshot(client, context, &snapshot, copy)).await;
+    }
+
+    // The task goes on while the copy runs, until all of its data has arrived.
+    let id = add.await?.id;
+    let is_own = |task: &Task| task.kind == TaskKind::Restore && task.target.instance == Some(id);
+    let has_copy = |named: &Vec<Instance>| named.iter().any(|instance| instance.id == id);
+    tokio::select! {
+        ended = follow_task(client, context, is_own) => ended,
+        found = poll(|| client.instances_named(context, &request.name), has_copy) => found.map(drop),
+    }
 }
 
 pub(crate) async fn save_image(

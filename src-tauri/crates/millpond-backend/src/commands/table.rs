@@ -39,7 +39,7 @@ use crate::error::AppError;
 use crate::hosts::{self, discovery, port_tunnels, releases, upgrade};
 use crate::instances::compose_apps::AppLaunch;
 use crate::instances::{
-    self, batch, compose_apps, create, export, migration, recycle_bin, snapshots, update,
+    self, batch, compose_apps, create, export, migration, recycle_bin, rehearsals, snapshots, update,
 };
 use crate::services::{self, stacks};
 use crate::ssh::{default_login, uploads};
@@ -190,6 +190,23 @@ commands! { |app, context|
     /// Enables or reconfigures the replication of several instances.
     InstancesReplicate { batch: Uuid, targets: Vec<ReplicationTarget> } -> Vec<BatchStepStatus>, write()
         => migration::replicate_all(app, context, batch, &targets).await?;
+
+    /// Returns the copies that a rehearsal of `instances` would have: of their present state, or of their last restore
+    /// points until `as_of`. `host` is any host that responds.
+    RehearsalPreview { host: Uuid, instances: Vec<Uuid>, as_of: Option<api::Timestamp> }
+        -> Vec<RehearsalPreviewCopy>, read().on(*host)
+        => rehearsals::preview(app, context, rehearsals::Selection { host, instances: &instances, as_of }).await?;
+
+    /// Starts those copies, in the order of the preview. `batch` becomes the ID of the rehearsal.
+    RehearsalStart { batch: Uuid, host: Uuid, instances: Vec<Uuid>, as_of: Option<api::Timestamp>, lifetime_s: u32 }
+        -> Vec<BatchStepStatus>, write() => {
+        let selection = rehearsals::Selection { host, instances: &instances, as_of };
+        rehearsals::start(app, context, batch, selection, lifetime_s).await?
+    };
+
+    /// Lets the copies of a rehearsal last for `lifetime_s` from now.
+    RehearsalExtend { rehearsal: Uuid, lifetime_s: u32 } -> (), write()
+        => rehearsals::extend(app, context, rehearsal, lifetime_s).await?;
 
     /// Begins to replace the lab copies of several students.
     LabsReset { batch: Uuid, host: Uuid, users: Vec<Uuid> } -> Vec<BatchStepStatus>, write().on(*host)

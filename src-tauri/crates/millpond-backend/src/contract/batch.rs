@@ -58,6 +58,17 @@ pub struct ReplicationTarget {
     pub failover: bool,
 }
 
+/// A copy that a rehearsal would have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct RehearsalPreviewCopy {
+    /// ID of its original.
+    pub original: Uuid,
+    /// Its instance name.
+    pub name: String,
+    /// The time of its restore point, or `null` for the present state.
+    pub data_at: Option<api::Timestamp>,
+}
+
 /// Placement that a batch would get.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
 #[serde(tag = "outcome", rename_all = "snake_case")]

@@ -26,7 +26,10 @@ pub use account::{
 };
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
-pub use batch::{BatchOutcome, BatchPreview, InstanceBatch, PurgeTarget, ReplicationTarget, RestoreTarget};
+pub use batch::{
+    BatchOutcome, BatchPreview, InstanceBatch, PurgeTarget, RehearsalPreviewCopy, ReplicationTarget,
+    RestoreTarget,
+};
 pub use checklist::{ChecklistItem, ChecklistObstacle, ChecklistState, ChecklistStep};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, CommandError, DefaultLogin, ExportTarget, InitialState,

@@ -7,6 +7,7 @@ pub(crate) mod export;
 pub(crate) mod migration;
 pub(crate) mod names;
 pub(crate) mod recycle_bin;
+pub(crate) mod rehearsals;
 pub(crate) mod snapshots;
 #[doc(hidden)]
 pub mod update;

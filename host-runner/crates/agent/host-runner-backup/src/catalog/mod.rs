@@ -372,11 +372,7 @@ impl BackupManager {
     pub(super) fn source_of(&self, backup: &str) -> Result<Option<(BackupTarget, String)>, BackupError> {
         let catalog = self.catalog.store.get();
         let point = (catalog.restore_points(None).into_iter()).find(|(known, _)| known.id == backup);
-        let has_several = self.target_configs().len() > 1;
-        let listing = point
-            .map(|(_, listing)| listing)
-            .filter(|listing| has_several || !self.is_own_current(listing));
-        let source = listing.map(|listing| self.open_listing(listing)).transpose()?;
+        let source = point.map(|(_, listing)| self.open_listing(listing)).transpose()?;
         Ok(source.map(|(target, repository)| (target, repository.password)))
     }
 

@@ -9,7 +9,6 @@ use uuid::Uuid;
 use super::capture::CONCURRENT_REQUESTS_MAX;
 use crate::remote::StoredLockPoint;
 use crate::restore::OpenRepository;
-use crate::restore_queue::RestoreSource;
 use crate::target::{BackupTarget, CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE, RepositoryOwner};
 use crate::{BackupError, BackupManager, recovery_key};
 
@@ -165,9 +164,8 @@ impl BackupManager {
         };
         Ok(OpenRepository {
             owner: RepositoryOwner { id, ..owner },
-            repository: self.repository(&target, password.clone()),
-            target: target.clone(),
-            source: Some(RestoreSource { target, password }),
+            repository: self.repository(&target, password),
+            target,
         })
     }
 

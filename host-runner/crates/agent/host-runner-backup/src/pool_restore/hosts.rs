@@ -194,7 +194,7 @@ impl BackupManager {
     }
 
     /// The inverse of [`Self::shared_form`].
-    fn local_form(&self, target: BackupTarget) -> BackupTarget {
+    pub(crate) fn local_form(&self, target: BackupTarget) -> BackupTarget {
         match target {
             BackupTarget::Host { target_host, owner } if target_host == self.replication.host_id() => {
                 BackupTarget::in_dir(self.hosted.root(), owner)

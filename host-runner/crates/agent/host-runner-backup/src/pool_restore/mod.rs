@@ -231,6 +231,7 @@ impl BackupManager {
                 password: opened.repository.password.clone(),
             }),
             new_name: None,
+            rehearsal: None,
             storage: None,
             storages: Vec::new(),
             preserve_run_state: true,

@@ -288,10 +288,7 @@ impl BackupManager {
     pub async fn choose_restore_host(&self, request: &RestoreRequest) -> Result<RestoreHost, BackupError> {
         let opened = self.open_repository_of(&request.place, request.machine, &request.backup);
         let (repository, source) = Box::pin(opened).await?;
-        let target = source
-            .map(|source| source.target)
-            .or_else(|| Some(self.current_setup()?.target));
-        let repositories = [self.shared_form(target.ok_or(BackupError::NoBackups)?, request.machine)];
+        let repositories = [self.shared_form(source.target, request.machine)];
         let (needs, hosts) = tokio::join!(
             read_needs(&repository, &request.backup),
             self.survey_hosts(&repositories)

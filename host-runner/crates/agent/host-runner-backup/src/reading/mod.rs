@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ReplicaOffer;
+use rustic_core::TreeId;
 use rustic_core::repofile::Node;
 use tokio::runtime::Handle;
 
@@ -37,6 +38,8 @@ pub struct BackupContents {
     /// Keyed by file name; the original directories are irrelevant.
     pub files: BTreeMap<String, BackupFile>,
     pub offer: ReplicaOffer,
+    /// A digest of all that, and so the same in every copy of the backup.
+    pub tree: TreeId,
 }
 
 impl BackupContents {
@@ -47,9 +50,27 @@ impl BackupContents {
         unless_stalled(move || Self::read_blocking(BlobReader::open(repository, runtime)?, &backup)).await
     }
 
+    /// Finds a copy of the backup with this `tree`, which has another ID in each repository. Also returns that ID.
+    pub async fn find(repository: &ResticRepository, tree: TreeId) -> Result<(Self, String), BackupError> {
+        let (repository, runtime) = (repository.clone(), Handle::current());
+        let find = move || {
+            let reader = BlobReader::open(repository, runtime)?;
+            let snapshots = reader.current().repository.get_all_snapshots();
+            let mut snapshots = snapshots.map_err(from_rustic)?.into_iter();
+
+            let found = snapshots.find(|snapshot| snapshot.tree == tree);
+            let backup = found.ok_or(BackupError::NoBackups)?.id.to_hex().to_string();
+            Ok((Self::read_blocking(reader, &backup)?, backup))
+        };
+        unless_stalled(find).await
+    }
+
     fn read_blocking(reader: BlobReader, backup: &str) -> Result<Self, BackupError> {
         let reader = Arc::new(reader);
-        let listed = reader.with_index(|indexed| list_files(indexed, backup))?;
+        let (tree, listed) = reader.with_index(|indexed| {
+            let tree = indexed.snapshot(backup)?.tree;
+            Ok((tree, list_files(indexed, tree)?))
+        })?;
         let with_reader = |(name, blobs): (String, Vec<Blob>)| {
             let (reader, blobs) = (Arc::clone(&reader), blobs.into());
             (name, BackupFile { reader, blobs })
@@ -69,7 +90,12 @@ impl BackupContents {
         let offer = serde_json::from_slice(&json).map_err(|error| BackupError::Damaged {
             reason: format!("cannot parse {BACKUP_METADATA_FILE}: {error}"),
         })?;
-        Ok(Self { reader, files, offer })
+        Ok(Self {
+            reader,
+            files,
+            offer,
+            tree,
+        })
     }
 }
 
@@ -82,8 +108,8 @@ pub async fn unless_stalled<T: Send + 'static>(
 }
 
 /// Returns the name and the blobs of each regular file of a backup.
-fn list_files(indexed: &IndexedRepository, backup: &str) -> Result<Vec<(String, Vec<Blob>)>, BackupError> {
-    let mut trees = vec![indexed.snapshot(backup)?.tree];
+fn list_files(indexed: &IndexedRepository, root: TreeId) -> Result<Vec<(String, Vec<Blob>)>, BackupError> {
+    let mut trees = vec![root];
     let (mut files, mut entries) = (Vec::new(), 0);
 
     while let Some(tree) = trees.pop() {

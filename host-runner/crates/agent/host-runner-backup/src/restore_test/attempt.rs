@@ -19,6 +19,8 @@ use crate::reading::BackupContents;
 use crate::restic::{ResticRepository, StoredBackup};
 use crate::restore_queue::PendingRestore;
 use crate::state::db::InstanceRecord;
+use crate::state::manifest::InstanceManifest;
+use crate::stream::runs_on_qemu;
 use crate::sys::clock::now;
 use crate::unpack::RestoreProgress;
 use crate::{BackupError, BackupManager, BackupSetup, lock};
@@ -29,6 +31,13 @@ const BOOT_TIMEOUT_MIN: Duration = Duration::from_secs(10 * 60);
 const BOOT_TIMEOUT_FACTOR: u64 = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
+
+struct TestedBackup {
+    setup: BackupSetup,
+    repository: ResticRepository,
+    /// restic snapshot ID.
+    id: String,
+}
 
 fn boot_timeout(request: StartRestoreTest, usual_boot_ms: Option<u32>) -> Duration {
     if let Some(seconds) = request.boot_timeout_s {
@@ -72,10 +81,21 @@ impl BackupManager {
             destination: None,
         };
         let test = async {
-            let restored = self.restore_for_test(record, &mut result).await?;
+            let (restored, tested) = self.restore_for_test(record, &mut result).await?;
             result.test.outcome = RestoreTestOutcome::BootFailed;
-            self.boot_for_test(record, request, &restored, &mut result.test)
-                .await
+            let booted = self
+                .boot_for_test(record, request, &restored, &mut result.test)
+                .await;
+
+            // The guest is not to blame for data that it could not get.
+            let on_demand = restored.unpacked.on_demand.as_ref();
+            match on_demand.and_then(|unpacking| unpacking.problem()) {
+                Some(problem) if booted.is_err() => {
+                    result.test.outcome = RestoreTestOutcome::RestoreFailed;
+                    Err(self.failed_read(record, &tested, problem).await)
+                }
+                _ => booted,
+            }
         };
         let ended = test.await;
         match ended {
@@ -90,7 +110,7 @@ impl BackupManager {
         &self,
         record: &InstanceRecord,
         result: &mut RecordedTest,
-    ) -> Result<RestoredGuest, TestError> {
+    ) -> Result<(RestoredGuest, TestedBackup), TestError> {
         let postponed = |error: BackupError| TestError::Postponed(error.to_api());
         self.restore_tests
             .sandbox
@@ -100,7 +120,8 @@ impl BackupManager {
         let size = lock(&self.settings)
             .states_of(record.id)
             .map(|state| state.size)
-            .max();
+            .max()
+            .filter(|_| !runs_on_qemu(&InstanceManifest::from_record(record)));
         self.admit_test(&record.spec, size.unwrap_or_default()).await?;
         let setup = self
             .setup_with_newest_backup(record.id)
@@ -124,7 +145,9 @@ impl BackupManager {
                     Ok(contents) => self.unpack_to_scratch(contents, &progress).await,
                     Err(error) => Err(error),
                 };
-                let Err(error) = unpacked else { break unpacked };
+                let Err(error) = unpacked else {
+                    break unpacked.map(|unpacked| (unpacked, backup.id));
+                };
                 // A newer backup may have made retention remove this one meanwhile, which is no damage.
                 match self.newest_backup(&repository, record).await {
                     Ok(newest) if newest.id != backup.id => backup = newest,
@@ -133,7 +156,7 @@ impl BackupManager {
             }
         };
         let unpacked = self.unless_restore_is_queued(record, &progress, unpack).await?;
-        let unpacked = unpacked.map_err(|error| match error {
+        let (unpacked, id) = unpacked.map_err(|error| match error {
             BackupError::InsufficientScratchSpace { .. } => postponed(error),
             BackupError::Restic { .. } | BackupError::Unreadable { .. } | BackupError::Damaged { .. } => {
                 self.suspect_damage_at(setup.destination());
@@ -143,7 +166,34 @@ impl BackupManager {
         })?;
         let restored = self.restore_tests.sandbox.install(unpacked).await?;
         result.test.restore_ms = Some(milliseconds(started.elapsed()));
-        Ok(restored)
+        Ok((
+            restored,
+            TestedBackup {
+                setup,
+                repository,
+                id,
+            },
+        ))
+    }
+
+    /// Judges a test whose guest has asked for data that the backup did not deliver.
+    async fn failed_read(
+        &self,
+        record: &InstanceRecord,
+        tested: &TestedBackup,
+        problem: ApiError,
+    ) -> TestError {
+        // Neither an outage of the target nor the pruning that follows a newer backup is damage.
+        let is_newest = async {
+            self.ensure_repository_exists(&tested.setup.target).await?;
+            Ok::<_, BackupError>(self.newest_backup(&tested.repository, record).await?.id == tested.id)
+        };
+        if !is_newest.await.unwrap_or(false) {
+            return TestError::Postponed(problem);
+        }
+
+        self.suspect_damage_at(tested.setup.destination());
+        TestError::Failed(problem)
     }
 
     /// Opens the repository that has an instance's newest backup.

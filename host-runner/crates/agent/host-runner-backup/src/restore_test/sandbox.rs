@@ -20,18 +20,22 @@ use crate::hypervisor::{
     FailedHypervisor, Guest, GuestDisk, Hypervisor, HypervisorError, Hypervisors, LaunchConfig,
     ServiceMembership, firmware_state,
 };
-use crate::images::{BootFiles, ImageStore, direct_boot};
-use crate::replication::LocalFiles;
+use crate::images::{BootFiles, ImageRef, ImageStore, direct_boot};
+use crate::reading::unless_stalled;
 use crate::restore::parse_manifest;
 use crate::scratch::UnpackedBackup;
 use crate::state::manifest::InstanceManifest;
 use crate::state::port_forwards::PortForwards;
-use crate::storage::disks::{Disk, DiskFile};
+use crate::storage::disks::Disk;
+use crate::storage::nbd::NbdServer;
 use crate::storage::volume::DiskBackend;
+use crate::stream::{open_disks, received_in};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, remove_dir_if_exists, write_private};
 
 const DIR: &str = "backups-sandbox";
+/// A read that takes longer fails the test.
+const READ_DEADLINE: Duration = Duration::from_secs(120);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const KILL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -50,8 +54,10 @@ pub struct RestoredGuest {
     id: Uuid,
     pub manifest: InstanceManifest,
     boot: BootFiles,
-    /// The backing chain of each disk, with a writable layer on top.
-    chains: Vec<Vec<DiskFile>>,
+    /// Each has a writable layer on top.
+    disks: Vec<DiskBackend>,
+    /// Serves the layers that are read on demand.
+    _server: Option<NbdServer>,
     pub unpacked: UnpackedBackup,
 }
 
@@ -77,26 +83,49 @@ impl Sandbox {
         let installed = spawn_blocking_thread(move || {
             install_firmware(&files, id, &unpacked)?;
             let manifest = parse_manifest(&unpacked.offer)?;
-            let (chains, images) = (create_top_layers(&unpacked)?, import_image(&unpacked)?);
-            Ok::<_, BackupError>((unpacked, manifest, chains, images))
+            let (disks, images) = (create_top_layers(&unpacked)?, import_image(&unpacked, &manifest)?);
+            Ok::<_, BackupError>((unpacked, manifest, disks, images))
         });
         let installed = installed
             .await
             .map_err(BackupError::from)
             .and_then(|result| result);
-        let (unpacked, manifest, chains, images) = installed.map_err(|error| error.to_api())?;
+        let (unpacked, mut manifest, disks, images) = installed.map_err(|error| error.to_api())?;
+
+        let server = self.serve(id, &unpacked).await.map_err(|error| error.to_api())?;
+        if server.is_some() {
+            manifest.spec.engine = HypervisorRequest::Qemu;
+        }
+
         let images = images.as_ref().unwrap_or(&self.host_images);
-        let boot = images.resolve(&manifest).await.map_err(|error| error.to_api())?;
+        let boot = images.resolve(ImageRef::from(&manifest).for_start()).await;
+        let boot = boot.map_err(|error| error.to_api())?;
         let restored = RestoredGuest {
             id,
             boot: boot.with_firmware(manifest.spec.hardware().firmware),
             manifest,
-            chains,
+            disks,
+            _server: server,
             unpacked,
         };
         let restored = spawn_blocking_thread(move || restored.with_kernel_from_disk()).await;
         let restored = restored.map_err(BackupError::from).and_then(|result| result);
         restored.map_err(|error| error.to_api())
+    }
+
+    async fn serve(&self, id: Uuid, unpacked: &UnpackedBackup) -> Result<Option<NbdServer>, BackupError> {
+        let Some(unpacking) = unpacked.on_demand.clone() else {
+            return Ok(None);
+        };
+
+        let (sealed, dir) = (unpacked.offer.sealed.clone(), unpacked.dir().to_owned());
+        let open = move || open_disks(sealed.iter().map(|layer| (layer, &dir)), &unpacking);
+        let disks = unless_stalled(open).await?;
+        Ok(Some(NbdServer::start(
+            &self.files.restore_socket_dir(id),
+            disks,
+            READ_DEADLINE,
+        )?))
     }
 
     /// Creates the guest without starting its vCPUs, on the hypervisor that a restored instance would get.
@@ -228,10 +257,10 @@ impl RestoredGuest {
     }
 
     fn disks(&self) -> Vec<GuestDisk> {
-        let disks = self.chains.iter().zip(&self.manifest.spec.disks);
+        let disks = self.disks.iter().zip(&self.manifest.spec.disks);
         disks
-            .map(|(chain, disk)| GuestDisk {
-                backend: DiskBackend::Files(chain.clone()),
+            .map(|(backend, disk)| GuestDisk {
+                backend: backend.clone(),
                 limit: disk.limit,
             })
             .collect()
@@ -249,8 +278,9 @@ impl RestoredGuest {
     fn with_kernel_from_disk(mut self) -> Result<Self, BackupError> {
         let is_microvm = self.manifest.spec.hypervisor_needed() == HypervisorRequest::Microvm;
         if let Some(chain) = self
-            .chains
+            .disks
             .first()
+            .map(DiskBackend::files)
             .filter(|_| is_microvm && self.boot.may_have_kernel_on_disk())
         {
             let kernel = direct_boot::extract_kernel(chain, self.unpacked.dir());
@@ -294,28 +324,34 @@ fn install_firmware(files: &InstanceFiles, id: Uuid, unpacked: &UnpackedBackup) 
     Ok(())
 }
 
-fn create_top_layers(unpacked: &UnpackedBackup) -> Result<Vec<Vec<DiskFile>>, BackupError> {
+fn create_top_layers(unpacked: &UnpackedBackup) -> Result<Vec<DiskBackend>, BackupError> {
     let create = |(index, layer): (usize, &String)| {
         let disk = Disk::in_dir(unpacked.dir(), index);
         disk.reset_to_layer(layer)?;
-        Ok(disk.chain()?)
+        Ok(disk.outline()?.into())
     };
     unpacked.offer.sealed.iter().enumerate().map(create).collect()
 }
 
 /// Imports the backup's image into a store of its own. Returns `None` if the backup has no image.
-fn import_image(unpacked: &UnpackedBackup) -> Result<Option<ImageStore>, BackupError> {
-    if unpacked.offer.image.is_none() {
+fn import_image(
+    unpacked: &UnpackedBackup,
+    manifest: &InstanceManifest,
+) -> Result<Option<ImageStore>, BackupError> {
+    let Some(image) = &unpacked.offer.image else {
         return Ok(None);
-    }
-    let store = ImageStore::open(unpacked.dir());
-    let store = store.map_err(|error| BackupError::Replication(InstanceError::from(error).into()))?;
-    let local = LocalFiles {
-        store: Some(store),
-        ..LocalFiles::default()
     };
-    local.import_image(&unpacked.offer, unpacked.dir())?;
-    Ok(local.store)
+
+    let import = || {
+        let (store, received) = (ImageStore::open(unpacked.dir())?, received_in(unpacked.dir()));
+        if unpacked.on_demand.is_some() && ImageRef::from(manifest).is_bound() {
+            store.import_for_start(&image.manifest, received)?;
+        } else {
+            store.import_bundle(&image.manifest, received)?;
+        }
+        Ok::<_, InstanceError>(Some(store))
+    };
+    import().map_err(|error| BackupError::Replication(error.into()))
 }
 
 #[cfg(test)]

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use api::{HypervisorKind, HypervisorRequest, ReplicaOffer};
 use uuid::Uuid;
 
-use super::plan::{Hold, PlannedFile, StreamPlan};
+use super::copies::take_hold;
+use super::plan::{BackupCopy, PlannedFile, StreamPlan};
 use crate::compute::error::InstanceError;
 use crate::hypervisor::sockets::supports_sockets;
 use crate::images::{ImageRef, ImageStore};
-use crate::reading::{BackupContents, unless_stalled};
+use crate::reading::BackupContents;
 use crate::replication::{LocalFiles, ReplicaLayout, ReplicationError, disks_with_file};
 use crate::restore_queue::RestoreSource;
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{image_layer_name, is_immutable_layer, try_hard_link};
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::clock::now;
 use crate::sys::fs::sync_dir;
 use crate::target::BackupTarget;
 use crate::unpack::{Destination, Unpacking};
@@ -33,6 +33,29 @@ pub fn runs_on_qemu(manifest: &InstanceManifest) -> bool {
             HypervisorRequest::Auto => last == Some(HypervisorKind::Qemu),
             _ => false,
         }
+}
+
+/// Returns the names of the files that must be complete before a guest starts.
+pub fn files_for_start<'a>(
+    contents: &'a BackupContents,
+    manifest: &InstanceManifest,
+    images: &ImageStore,
+) -> BTreeSet<&'a String> {
+    let mut names: BTreeSet<_> = contents
+        .files
+        .keys()
+        .filter(|name| !is_immutable_layer(name))
+        .collect();
+
+    // A start needs all of an image but its disk. It finds such a part of a version only by the version's digest.
+    for image in contents.offer.images() {
+        let disk = images
+            .disk_path(&image.manifest)
+            .filter(|_| ImageRef::from(manifest).is_bound());
+        let disk = disk.map(|path| image_layer_name(&path));
+        names.extend(image.files.iter().filter(|name| Some(*name) != disk.as_ref()));
+    }
+    names
 }
 
 /// A file that has to be read from the backup.
@@ -53,18 +76,9 @@ fn needed_files(
 ) -> Result<Vec<NeededFile>, BackupError> {
     let offer = &contents.offer;
 
-    // A start needs all of an image but its disk. It finds such a part of a version only by the version's digest.
-    let (mut for_start, mut lacking) = (BTreeSet::new(), BTreeSet::new());
-    for image in offer.images() {
-        let disk = images
-            .disk_path(&image.manifest)
-            .filter(|_| ImageRef::from(manifest).is_bound());
-        let disk = disk.map(|path| image_layer_name(&path));
-        for_start.extend(image.files.iter().filter(|name| Some(*name) != disk.as_ref()));
-        if !local.has_image(&image.manifest) {
-            lacking.extend(&image.files);
-        }
-    }
+    let for_start = files_for_start(contents, manifest, images);
+    let lacking = offer.images().filter(|image| !local.has_image(&image.manifest));
+    let lacking: BTreeSet<_> = lacking.flat_map(|image| &image.files).collect();
 
     let mut needed = Vec::new();
     for name in contents.files.keys() {
@@ -85,7 +99,7 @@ fn needed_files(
             needed.push(NeededFile {
                 destination: Destination::new(&dir, name)?,
                 disk: disks.find(|index| layout.disk_dir(*index) == dir).unwrap_or(0),
-                can_wait: is_immutable_layer(name) && !for_start.contains(name),
+                can_wait: !for_start.contains(name),
             });
         }
     }
@@ -205,7 +219,7 @@ impl BackupManager {
 }
 
 /// Maps the path of an image's file in the store to that of its copy from the backup.
-pub(super) fn received_in(dir: &Path) -> impl Fn(&Path) -> PathBuf {
+pub fn received_in(dir: &Path) -> impl Fn(&Path) -> PathBuf {
     |stored| dir.join(image_layer_name(stored))
 }
 
@@ -215,22 +229,21 @@ async fn secure_backup(request: &UnpackRequest<'_>) -> Option<StreamPlan> {
     let hold = if matches!(request.source.target, BackupTarget::Locked { .. }) {
         None
     } else {
-        let (reader, backup) = (Arc::clone(&request.contents.reader), request.backup.to_owned());
-        let held = unless_stalled(move || reader.hold(&backup)).await;
+        let held = take_hold(request.contents, request.backup).await;
         let held = held
             .inspect_err(|error| tracing::info!(%error, "cannot hold the backup; restoring all of it first"));
-        Some(Hold {
-            snapshot: held.ok()?,
-            taken_at: now(),
-        })
+        Some(held.ok()?)
     };
 
     let offer = &request.contents.offer;
     Some(StreamPlan {
         id: Uuid::now_v7(),
-        source: request.source.clone(),
-        backup: request.backup.to_owned(),
-        hold,
+        tree: request.contents.tree,
+        copy: BackupCopy {
+            source: request.source.clone(),
+            backup: request.backup.to_owned(),
+            hold,
+        },
         sealed: offer.sealed.clone(),
         files: Vec::new(),
         images: offer.images().map(|image| image.manifest.clone()).collect(),

@@ -5,6 +5,7 @@
 //! stream outlasts the queue entry, the agent and the host's power, and rests while the instance is in the recycle bin.
 
 mod begin;
+mod copies;
 mod plan;
 mod site;
 mod task;
@@ -19,7 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-pub use self::begin::{UnpackRequest, runs_on_qemu};
+pub use self::begin::{UnpackRequest, files_for_start, received_in, runs_on_qemu};
+pub use self::site::open_disks;
 
 use self::task::StreamTask;
 use super::reading::BackupContents;

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use api::Timestamp;
+use rustic_core::TreeId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -17,16 +18,24 @@ const FILE_NAME: &str = "restore.json";
 pub struct StreamPlan {
     /// As in the instance's intent.
     pub id: Uuid,
-    pub source: RestoreSource,
-    /// restic snapshot ID.
-    pub backup: String,
-    /// `None` for a locked copy, which nothing can prune.
-    pub hold: Option<Hold>,
+    /// Identifies the backup in any repository.
+    pub tree: TreeId,
+    pub copy: BackupCopy,
     /// The layer below each disk's top layer.
     pub sealed: Vec<String>,
     pub files: Vec<PlannedFile>,
     /// The manifests of the images that the host gets at the end.
     pub images: Vec<String>,
+}
+
+/// The copy of the backup that is being read.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BackupCopy {
+    pub source: RestoreSource,
+    /// restic snapshot ID.
+    pub backup: String,
+    /// `None` if the repository cannot be written to.
+    pub hold: Option<Hold>,
 }
 
 /// The latest [hold](crate::reading::BlobReader::hold).

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -21,6 +22,9 @@ use crate::storage::disks::{LayerSource, SourcedDisk, is_immutable_layer};
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, remove_file_if_exists};
 use crate::sys::open_dir::OpenDir;
 use crate::unpack::{Demand, Destination, PartialFile, Unpacking};
+
+/// Disks by their names in QEMU.
+type ServedDisks = BTreeMap<String, Arc<SourcedDisk>>;
 
 /// The directories are open, because they move when the instance is deleted or replaced, and another can take their place.
 #[derive(Debug)]
@@ -94,28 +98,9 @@ impl RestoreSite {
         Ok((Unpacking::new(files, demand), positions))
     }
 
-    /// Opens what is below each disk's top layer, under the disk's name in QEMU.
-    pub fn open_disks(
-        &self,
-        unpacking: &Arc<Unpacking>,
-    ) -> Result<BTreeMap<String, Arc<SourcedDisk>>, BackupError> {
-        let mut disks = BTreeMap::new();
-        for (index, (layer, dir)) in self.plan.sealed.iter().zip(&self.disk_dirs).enumerate() {
-            let open_layer = |name: &str| match unpacking.layer(name) {
-                Some(partial) => Ok(partial),
-                None if is_immutable_layer(name) && !name.contains('/') => {
-                    Ok(Arc::new(File::open(dir.path().join(name))?) as Arc<dyn LayerSource>)
-                }
-                None => Err(io::ErrorKind::NotFound.into()),
-            };
-
-            let disk = SourcedDisk::open(layer, &open_layer).map_err(|error| {
-                let problem = unpacking.problem().map(BackupError::from);
-                problem.unwrap_or_else(|| file_error("open", layer.as_ref())(error).into())
-            })?;
-            disks.insert(device_name("disk", index), Arc::new(disk));
-        }
-        Ok(disks)
+    pub fn open_disks(&self, unpacking: &Arc<Unpacking>) -> Result<ServedDisks, BackupError> {
+        let dirs = self.disk_dirs.iter().map(OpenDir::path);
+        open_disks(self.plan.sealed.iter().zip(dirs), unpacking)
     }
 
     /// Gives the host the images, and removes all traces of the restore. Idempotent.
@@ -134,4 +119,28 @@ impl RestoreSite {
         remove_dir_if_exists(&self.dir.path().join(RESTORE_SOCKET_DIR))?;
         Ok(StreamPlan::remove(self.dir.path())?)
     }
+}
+
+/// Opens what is below each disk's top layer: the chain from its sealed layer, in its directory.
+pub fn open_disks<'a>(
+    sealed: impl Iterator<Item = (&'a String, impl AsRef<Path>)>,
+    unpacking: &Arc<Unpacking>,
+) -> Result<ServedDisks, BackupError> {
+    let mut disks = BTreeMap::new();
+    for (index, (layer, dir)) in sealed.enumerate() {
+        let open_layer = |name: &str| match unpacking.layer(name) {
+            Some(partial) => Ok(partial),
+            None if is_immutable_layer(name) && !name.contains('/') => {
+                Ok(Arc::new(File::open(dir.as_ref().join(name))?) as Arc<dyn LayerSource>)
+            }
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
+
+        let disk = SourcedDisk::open(layer, &open_layer).map_err(|error| {
+            let problem = unpacking.problem().map(BackupError::from);
+            problem.unwrap_or_else(|| file_error("open", layer.as_ref())(error).into())
+        })?;
+        disks.insert(device_name("disk", index), Arc::new(disk));
+    }
+    Ok(disks)
 }

@@ -1,16 +1,18 @@
 //! The task that completes the restore of one instance. Each step is repeated until it succeeds, and a new task, after a
 //! crash or any other interruption, finds in the files where to continue.
 
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use api::client::Backoff;
 use api::{ApiError, RestoreStatus, TaskKind, TaskStepKind};
 use uuid::Uuid;
 
-use super::plan::{Hold, StreamPlan};
+use super::copies::take_hold;
+use super::plan::{BackupCopy, StreamPlan};
 use super::site::RestoreSite;
 use crate::compute::error::InstanceError;
 use crate::hypervisor::instance_dir::RESTORE_SOCKET_DIR;
@@ -21,6 +23,7 @@ use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::storage::nbd::NbdServer;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
+use crate::target::BackupTarget;
 use crate::unpack::{RestoreProgress, Unpacking};
 use crate::{BackupError, BackupManager, lock};
 
@@ -31,17 +34,45 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const DETACH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// For data that will not come back by itself.
+const LOSS_PATIENCE: Duration = Duration::from_secs(2);
+/// Outlasts the reboot of a NAS. The other copy is usually much slower, and the restore stays with it.
+const OUTAGE_PATIENCE: Duration = Duration::from_secs(5 * 60);
+const PATIENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
 pub struct StreamTask {
     manager: Arc<BackupManager>,
     instance: Uuid,
     id: Uuid,
-    target_name: OnceLock<String>,
-    unpacking: OnceLock<Arc<Unpacking>>,
+    target: Mutex<Option<BackupTarget>>,
+    unpacking: Mutex<Option<Arc<Unpacking>>>,
     progress: RestoreProgress,
     reported_missing: AtomicU64,
     /// Why the current step has last failed.
-    problem: Mutex<Option<ApiError>>,
+    problem: Mutex<Option<Stall>>,
+}
+
+#[derive(Debug, Clone)]
+struct Stall {
+    error: ApiError,
+    /// How long it may last before another copy of the backup is sought. `None` if no copy would help.
+    patience: Option<Duration>,
+}
+
+impl From<&BackupError> for Stall {
+    fn from(error: &BackupError) -> Self {
+        let patience = match error {
+            BackupError::File(_) => None,
+            BackupError::Damaged { .. }
+            | BackupError::NoSuchBackup { .. }
+            | BackupError::NoSuchTarget { .. } => Some(LOSS_PATIENCE),
+            _ => Some(OUTAGE_PATIENCE),
+        };
+        Self {
+            error: error.to_api(),
+            patience,
+        }
+    }
 }
 
 /// A backup that is being served and unpacked.
@@ -59,8 +90,8 @@ impl StreamTask {
             manager: Arc::clone(manager),
             instance,
             id,
-            target_name: OnceLock::new(),
-            unpacking: OnceLock::new(),
+            target: Mutex::default(),
+            unpacking: Mutex::default(),
             progress: RestoreProgress::default(),
             reported_missing: AtomicU64::default(),
             problem: Mutex::default(),
@@ -87,18 +118,21 @@ impl StreamTask {
     }
 
     async fn complete(&self) {
-        let site = self.persist(|| self.open_site()).await;
-
-        let mut stream = None;
-        if let Some(site) = &site {
-            self.target_name
-                .get_or_init(|| self.manager.source_name(&site.plan.source.target));
-            stream = self.persist(|| Box::pin(self.open_stream(site))).await;
-            if let Some(stream) = &stream {
-                self.advance(RestorePhase::Serving).await;
-                self.unpack(site, stream).await;
+        // To the guest, the change to another copy is like a restart of the agent.
+        let (mut other_copy, mut searches) = (None, 0);
+        let (site, stream) = loop {
+            let Some(site) = self.persist(|| self.open_site(other_copy.as_ref())).await else {
+                break (None, None);
+            };
+            let filled = tokio::select! {
+                stream = Box::pin(self.fill(&site)) => ControlFlow::Break(stream),
+                copy = Box::pin(self.wait_for_other_copy(&site.plan, &mut searches)) => ControlFlow::Continue(copy),
+            };
+            match filled {
+                ControlFlow::Break(stream) => break (Some(site), stream),
+                ControlFlow::Continue(copy) => other_copy = Some(copy),
             }
-        }
+        };
 
         // The guest reads through the server until its worker has switched it to the files.
         while self.advance(RestorePhase::Complete).await != Some(RestorePhase::Detached) {
@@ -109,19 +143,59 @@ impl StreamTask {
         self.persist(|| self.clean_up(site.clone())).await;
     }
 
+    /// Serves and fills the files. Returns the stream, if they were not complete already.
+    async fn fill(&self, site: &Arc<RestoreSite>) -> Option<OpenStream> {
+        *lock(&self.target) = Some(site.plan.copy.source.target.clone());
+
+        let stream = self.persist(|| Box::pin(self.open_stream(site))).await?;
+        self.advance(RestorePhase::Serving).await;
+        self.unpack(site, &stream).await;
+        Some(stream)
+    }
+
+    /// Returns once the stream has stalled for long, and another copy of its backup is open. Each search doubles the
+    /// patience, because it reads every target, and the copy that it finds may fail too.
+    async fn wait_for_other_copy(&self, plan: &StreamPlan, searches: &mut u32) -> BackupCopy {
+        let mut working_at = Instant::now();
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            let Some(patience) = lock(&self.problem).as_ref().and_then(|stall| stall.patience) else {
+                working_at = Instant::now();
+                continue;
+            };
+            if working_at.elapsed()
+                < PATIENCE_MAX.min(patience.saturating_mul(2_u32.saturating_pow(*searches)))
+            {
+                continue;
+            }
+
+            *searches = searches.saturating_add(1);
+            if let Some((copy, contents)) = self.manager.find_other_copy(plan).await {
+                let name = self.manager.source_name(&copy.source.target);
+                tracing::info!(instance = %self.instance, backup_target = name, "continuing a restore from another copy");
+                self.manager
+                    .streams
+                    .hand_over(Some((self.id, Arc::new(contents))));
+                return copy;
+            }
+            working_at = Instant::now();
+        }
+    }
+
     /// Repeats a step until it succeeds.
     async fn persist<T, F: Future<Output = Result<T, BackupError>>>(&self, step: impl Fn() -> F) -> T {
         let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
         loop {
             let result = step().await;
-            let problem = result.as_ref().err().map(BackupError::to_api);
+            let problem = result.as_ref().err().map(Stall::from);
             let previous = std::mem::replace(&mut *lock(&self.problem), problem);
             match result {
                 Ok(value) => return value,
                 Err(error) if previous.is_none() => {
                     tracing::warn!(instance = %self.instance, %error, "a restore cannot continue; retrying");
-                    if matches!(error, BackupError::Damaged { .. }) {
-                        self.manager.suspect_damage();
+                    let target = lock(&self.target).clone();
+                    if let (BackupError::Damaged { .. }, Some(target)) = (&error, target) {
+                        self.manager.suspect_damage(&target);
                     }
                 }
                 Err(_) => {}
@@ -136,13 +210,21 @@ impl StreamTask {
         record.ok_or_else(|| ReplicationError::from(InstanceError::NotFound { id: self.instance }).into())
     }
 
-    async fn open_site(&self) -> Result<Option<Arc<RestoreSite>>, BackupError> {
+    /// The next save of the progress records `other_copy`.
+    async fn open_site(
+        &self,
+        other_copy: Option<&BackupCopy>,
+    ) -> Result<Option<Arc<RestoreSite>>, BackupError> {
         let (files, record, id) = (
             self.manager.instances.files.clone(),
             self.record().await?,
             self.id,
         );
-        let site = spawn_blocking_thread(move || RestoreSite::open(&files, &record, id)).await??;
+        let mut site = spawn_blocking_thread(move || RestoreSite::open(&files, &record, id)).await??;
+
+        if let Some((site, copy)) = site.as_mut().zip(other_copy) {
+            site.plan.copy.clone_from(copy);
+        }
         Ok(site.map(Arc::new))
     }
 
@@ -155,7 +237,7 @@ impl StreamTask {
 
         let contents = match self.manager.streams.take_over(self.id) {
             Some(contents) => contents,
-            None => Arc::new(self.read_backup(&site.plan).await?),
+            None => Arc::new(self.read_backup(&site.plan.copy).await?),
         };
 
         let (opened, read) = (Arc::clone(site), Arc::clone(&contents));
@@ -168,7 +250,7 @@ impl StreamTask {
         let server = NbdServer::start(&site.dir.path().join(RESTORE_SOCKET_DIR), disks, READ_DEADLINE)?;
 
         unpacking.report_to(&self.progress);
-        self.unpacking.get_or_init(|| Arc::clone(&unpacking));
+        *lock(&self.unpacking) = Some(Arc::clone(&unpacking));
         Ok(Some(OpenStream {
             contents,
             unpacking,
@@ -178,15 +260,15 @@ impl StreamTask {
     }
 
     /// Opens the hold, or the backup if the hold has expired while the host was off.
-    async fn read_backup(&self, plan: &StreamPlan) -> Result<BackupContents, BackupError> {
-        let repository = (self.manager).repository(&plan.source.target, plan.source.password.clone());
-        if let Some(hold) = &plan.hold {
+    async fn read_backup(&self, copy: &BackupCopy) -> Result<BackupContents, BackupError> {
+        let repository = (self.manager).repository(&copy.source.target, copy.source.password.clone());
+        if let Some(hold) = &copy.hold {
             match BackupContents::read(&repository, &hold.snapshot).await {
                 Err(BackupError::NoSuchBackup { .. }) => {}
                 result => return result,
             }
         }
-        BackupContents::read(&repository, &plan.backup).await
+        BackupContents::read(&repository, &copy.backup).await
     }
 
     async fn unpack(&self, site: &Arc<RestoreSite>, stream: &OpenStream) {
@@ -201,7 +283,7 @@ impl StreamTask {
             if let Err(error) = self.save(site, stream, &mut plan).await {
                 tracing::debug!(instance = %self.instance, %error, "cannot save the progress of a restore");
             }
-            if let Err(error) = renew_hold(stream, &mut plan).await {
+            if let Err(error) = renew_hold(stream, &mut plan.copy).await {
                 tracing::debug!(instance = %self.instance, %error, "cannot renew the hold of a restore");
             }
         }
@@ -265,8 +347,8 @@ impl StreamTask {
     /// Shows the state on the instance and in its task.
     async fn report(&self) {
         let Ok(record) = self.record().await else { return };
-        let unpacking = self.unpacking.get();
-        if let Some(missing) = unpacking.map(|unpacking| unpacking.missing_bytes()) {
+        let unpacking = lock(&self.unpacking).clone();
+        if let Some(missing) = unpacking.as_ref().map(|unpacking| unpacking.missing_bytes()) {
             self.progress.set_missing(missing);
 
             // The attempt that follows a failure can take hours to succeed.
@@ -275,9 +357,13 @@ impl StreamTask {
             }
         }
 
-        let problem = lock(&self.problem).clone();
+        let problem = lock(&self.problem).clone().map(|stall| stall.error);
+        let target = lock(&self.target).clone();
         let status = RestoreStatus {
-            target: self.target_name.get().cloned().unwrap_or_default(),
+            remote_target: target.as_ref().and_then(BackupTarget::remote_target),
+            target: target
+                .map(|target| self.manager.source_name(&target))
+                .unwrap_or_default(),
             percent: self.progress.percent(),
             problem: problem.or_else(|| unpacking?.problem()),
         };
@@ -309,8 +395,8 @@ impl StreamTask {
 }
 
 /// Takes a new hold if the last is a day old. The next save records it.
-async fn renew_hold(stream: &OpenStream, plan: &mut StreamPlan) -> Result<(), BackupError> {
-    let Some(hold) = plan
+async fn renew_hold(stream: &OpenStream, copy: &mut BackupCopy) -> Result<(), BackupError> {
+    let Some(hold) = copy
         .hold
         .as_mut()
         .filter(|hold| is_hold_due(hold.taken_at, now()))
@@ -322,15 +408,9 @@ async fn renew_hold(stream: &OpenStream, plan: &mut StreamPlan) -> Result<(), Ba
         return Ok(());
     }
 
-    let (reader, previous, backup) = (
-        Arc::clone(&stream.contents.reader),
-        hold.snapshot.clone(),
-        plan.backup.clone(),
-    );
-    let snapshot = unless_stalled(move || reader.hold(&previous).or_else(|_| reader.hold(&backup))).await?;
-    *hold = Hold {
-        snapshot,
-        taken_at: now(),
+    *hold = match take_hold(&stream.contents, &hold.snapshot).await {
+        Ok(renewed) => renewed,
+        Err(_) => take_hold(&stream.contents, &copy.backup).await?,
     };
     Ok(())
 }

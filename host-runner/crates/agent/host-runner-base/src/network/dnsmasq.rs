@@ -29,12 +29,12 @@ pub const DHCP_PORT: u16 = 6767;
 /// dnsmasq cannot serve DHCPv6 on any other port.
 const DHCPV6_PORT: u16 = 547;
 /// The DNS domain of all instances.
-const DOMAIN: &str = "pool.internal";
+pub(super) const DOMAIN: &str = "pool.internal";
 /// Static DHCP assignments, written by the agent.
 const DHCP_HOSTS_FILE: &str = "leases";
 /// Active leases, written by dnsmasq.
 const LEASE_FILE: &str = "given";
-const DNS_HOSTS_FILE: &str = "names";
+pub(super) const DNS_HOSTS_FILE: &str = "names";
 const PID_FILE: &str = "dnsmasq.pid";
 /// The DHCP option that passes the pool's IPv6 prefix to Tiny Linux, which has no DHCPv6 client. Source: RFC
 /// 2132, 2 (site-specific).
@@ -147,11 +147,11 @@ fn remove_leases(dir: &Path, should_remove: impl Fn(&Lease<'_>) -> bool) {
     }
 }
 
-fn daemon(dir: &Path) -> Daemon<PidFile> {
+pub(super) fn daemon(dir: &Path) -> Daemon<PidFile> {
     Daemon::from_pid_file(dir.join(PID_FILE), pid_file_argument(dir))
 }
 
-fn pid_file_argument(dir: &Path) -> String {
+pub(super) fn pid_file_argument(dir: &Path) -> String {
     format!("--pid-file={}", dir.join(PID_FILE).display())
 }
 
@@ -264,7 +264,7 @@ fn render_dns_hosts(nics: &[Nic], remote_instances: &[RemoteInstance]) -> String
 }
 
 /// Replaces the file atomically if its content differs. Returns whether it changed.
-fn write_if_changed(path: &Path, text: &str) -> Result<bool, FileError> {
+pub(super) fn write_if_changed(path: &Path, text: &str) -> Result<bool, FileError> {
     if fs::read_to_string(path).is_ok_and(|current| current == text) {
         return Ok(false);
     }
@@ -276,7 +276,7 @@ fn write_if_changed(path: &Path, text: &str) -> Result<bool, FileError> {
 }
 
 /// Makes `path` readable by dnsmasq, which runs as `nobody`. The agent's files are private by default.
-fn make_world_readable(path: &Path, mode: u32) -> Result<(), FileError> {
+pub(super) fn make_world_readable(path: &Path, mode: u32) -> Result<(), FileError> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
         .map_err(file_error("set the permissions of", path))
 }

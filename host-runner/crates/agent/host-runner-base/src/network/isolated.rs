@@ -19,7 +19,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::address::{MESH_INTERFACE, mesh_subnet};
-use super::isolated_id::{BRIDGE_PREFIX, IsolatedNetworkId, VXLAN_PREFIX};
+use super::isolated_id::{BRIDGE_PREFIX, IsolatedNetworkId, SERVER_LINK_PREFIX, VXLAN_PREFIX};
 use super::switch_port::{ISOLATED_TAP_PREFIX, SwitchPort, delete_devices};
 use super::tap::{disable_ipv6, exists, ip_batch, is_up, master};
 use super::{ClusterTopology, NetworkError, PortFailures, command};
@@ -235,7 +235,8 @@ pub fn firewall_rules(switches: &[Switch], mesh_address: Option<Ipv4Addr>) -> Fi
 }
 
 /// Renders the table that keeps frames from entering or leaving the host's network stack. Linux would accept
-/// packets for any of its addresses on a bridge that has none.
+/// packets for any of its addresses on a bridge that has none. It also keeps each [server](super::sealed) to the guests
+/// of its own host, because those of all hosts have the same addresses.
 fn render_bridge_table() -> String {
     format!(
         r#"table bridge millpond {{
@@ -243,11 +244,18 @@ fn render_bridge_table() -> String {
     type filter hook input priority filter; policy accept;
     iifname "{ISOLATED_TAP_PREFIX}*" drop
     iifname "{VXLAN_PREFIX}*" drop
+    iifname "{SERVER_LINK_PREFIX}*" drop
+  }}
+  chain local_servers {{
+    type filter hook forward priority filter; policy accept;
+    iifname "{SERVER_LINK_PREFIX}*" oifname "{VXLAN_PREFIX}*" drop
+    iifname "{VXLAN_PREFIX}*" oifname "{SERVER_LINK_PREFIX}*" drop
   }}
   chain from_host {{
     type filter hook output priority filter; policy accept;
     oifname "{ISOLATED_TAP_PREFIX}*" drop
     oifname "{VXLAN_PREFIX}*" drop
+    oifname "{SERVER_LINK_PREFIX}*" drop
   }}
 }}
 "#

@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 pub const BRIDGE_PREFIX: &str = "pondb-";
 pub const VXLAN_PREFIX: &str = "pondx-";
+pub const SERVER_LINK_PREFIX: &str = "pondd-";
 
 /// Identifies an isolated network throughout the pool: a digest of its isolation group and its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +36,10 @@ impl IsolatedNetworkId {
 
     pub(super) fn bridge_name(self) -> String {
         format!("{BRIDGE_PREFIX}{:06x}", self.vni())
+    }
+
+    pub(super) fn server_link_name(self) -> String {
+        format!("{SERVER_LINK_PREFIX}{:06x}", self.vni())
     }
 
     pub(super) fn vxlan_name(self) -> String {

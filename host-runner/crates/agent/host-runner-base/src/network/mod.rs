@@ -51,6 +51,7 @@ mod port_reservations;
 mod remote_peers;
 mod routing_rules;
 mod ruleset_generation;
+mod sealed;
 mod server_names;
 mod storage_access;
 #[cfg(test)]
@@ -356,6 +357,8 @@ struct NetworkPlan {
     ports: Vec<SwitchPort>,
     /// The isolated networks of `ports`.
     switches: Vec<isolated::Switch>,
+    /// The servers on those of them that belong to a rehearsal.
+    sealed_servers: Vec<sealed::SealedServer>,
     interfaces: Vec<HostInterface>,
     /// The families that the host forwards only because Millpond needs it.
     owned_forwarding: BTreeSet<IpFamily>,
@@ -758,8 +761,12 @@ impl PoolNetwork {
         self.tap_numbers().retain(|id, _| instance_ids.contains(id));
         let (ports, policies) = (self.switch_ports().await, self.policies().await);
         let topology = self.topology().clone().unwrap_or_default();
+        let sealed_servers = (self.registry)
+            .read(|records| sealed::servers(&ports, records, &topology.remote_instances))
+            .await;
         let mut plan = NetworkPlan {
             nics,
+            sealed_servers,
             switches: isolated::switches(&ports, &topology),
             ports,
             service_ports: self.service_ports().clone(),
@@ -793,6 +800,7 @@ impl PoolNetwork {
             });
             !was_blocked
                 && plan.switches.iter().all(isolated::Switch::is_intact)
+                && (plan.sealed_servers.iter()).all(|server| server.is_intact(&self.dir))
                 && (plan.switches.is_empty() || isolated::is_bridge_table_loaded().await)
                 && (!plan.has_guests() || dnsmasq::is_up_to_date(&self.dir, &plan.nics))
                 && plan
@@ -820,6 +828,7 @@ impl PoolNetwork {
         tap::remove_unused(&in_use.collect()).await?;
         tap::disconnect(&fenced).await?;
         switch_port::remove_unused(&plan.ports).await?;
+        sealed::remove_unused(&self.dir, &plan.sealed_servers).await?;
         isolated::remove_unused(&plan.switches).await?;
         if !plan.needs_firewall() && !interfaces::others_may_forward(&self.allowed_interfaces) {
             forwarding::restore(&self.dir)?;
@@ -843,6 +852,7 @@ impl PoolNetwork {
         self.forget_stale_udp_flows(&plan).await;
         failures.extend(lan::apply(&plan.ports, &self.filter, &plan.policies).await?);
         failures.extend(isolated::apply(&plan.switches).await);
+        failures.extend(sealed::apply(&self.dir, &plan.sealed_servers).await);
         forwarding::enable(&self.dir, plan.forwarded_families())?;
         if plan.has_guests() {
             dnsmasq::ensure_running(&self.dir, &plan.nics, &plan.topology.remote_instances).await?;

@@ -12,7 +12,7 @@ use crate::state::mac_address::MacAddress;
 use crate::sys::fs::file_error;
 
 /// The gateway's MAC address, identical on every tap of every host.
-const GATEWAY_MAC: &str = "02:00:00:00:00:01";
+pub const GATEWAY_MAC: &str = "02:00:00:00:00:01";
 pub const SYSFS_NET: &str = "/sys/class/net";
 pub const SYSCTL_NET: &str = "/proc/sys/net";
 

@@ -126,3 +126,22 @@ pub fn tiny_linux() -> Image {
         created_at: Timestamp::default(),
     }
 }
+
+/// Returns the state of a copy in a rehearsal, whose original has one NIC.
+pub fn rehearsal(original_name: &str, address: Option<std::net::Ipv4Addr>) -> super::db::RehearsalRecord {
+    super::db::RehearsalRecord {
+        copy: api::RehearsalCopy {
+            rehearsal: uuid::Uuid::nil(),
+            original: uuid::Uuid::nil(),
+            original_name: original_name.to_owned(),
+            data_at: api::Timestamp::default(),
+            address,
+            lan_address: None,
+            expires_at: api::Timestamp::default(),
+            is_expiring: false,
+        },
+        macs: "52:aa:00:00:00:01".parse().into_iter().collect(),
+        lan_nic: None,
+        lifetime_s: 0,
+    }
+}

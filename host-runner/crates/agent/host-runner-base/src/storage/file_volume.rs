@@ -125,11 +125,7 @@ impl Volume for FileVolume {
     }
 
     fn backend(&self) -> Result<DiskBackend, FileError> {
-        let outline = self.disk.outline()?;
-        Ok(match outline.files.first() {
-            Some(top) if !outline.is_complete => DiskBackend::Restoring(top.clone()),
-            _ => DiskBackend::Files(outline.files),
-        })
+        Ok(self.disk.outline()?.into())
     }
 
     /// Every change to the files is atomic, and they belong to one instance directory.

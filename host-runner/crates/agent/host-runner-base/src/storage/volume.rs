@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-use super::disks::{DiskFile, PinnedChain};
+use super::disks::{ChainOutline, DiskFile, PinnedChain};
 use super::rbd_image::RbdImage;
 use crate::sys::fs::FileError;
 use crate::sys::sparse::ProgressCallback;
@@ -34,6 +34,15 @@ pub enum DiskBackend {
     /// The writable top layer of a chain that is being restored. The agent serves what is below it over NBD.
     Restoring(DiskFile),
     Rbd(RbdImage),
+}
+
+impl From<ChainOutline> for DiskBackend {
+    fn from(outline: ChainOutline) -> Self {
+        match outline.files.first() {
+            Some(top) if !outline.is_complete => Self::Restoring(top.clone()),
+            _ => Self::Files(outline.files),
+        }
+    }
 }
 
 impl DiskBackend {

@@ -207,6 +207,7 @@ fn summary(problem: &Problem) -> String {
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
         Problem::RestoreStalled { name, .. } => format!("the restore of {} is stalled", sanitize(name)),
+        Problem::RehearsalExpiring { name, .. } => format!("{} is about to expire", sanitize(name)),
         Problem::ShutdownOverdue { name, .. } => format!("instance {} did not shut down", sanitize(name)),
         Problem::PowerCut { name, .. } => format!("instance {} lost its power", sanitize(name)),
         Problem::NamesUnavailable { .. } => "this host cannot serve the pool's names".to_owned(),
@@ -318,6 +319,7 @@ fn details(problem: &Problem) -> String {
         }
         Problem::InstanceFailed { .. } => "Millpond shows the cause.".to_owned(),
         Problem::RestoreStalled { .. } => "Its backup cannot be read, so the guest is paused when it needs data. Check the backup's target.".to_owned(),
+        Problem::RehearsalExpiring { expires_at, .. } => format!("Its copies are discarded at {:.0}. To keep them, extend the rehearsal.", expires_at.0),
         Problem::ShutdownOverdue { .. } => "Its guest is still on. Shut it down from inside, or power it off.".to_owned(),
         Problem::PowerCut { .. } => "Its guest was still on when the host went down, so unsaved data may be missing.".to_owned(),
         Problem::NamesUnavailable { reason } => format!("Cause: {}.", sanitize(reason)),

@@ -34,6 +34,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::MemoryOvercommitted { .. }
         | Problem::MemoryPressure { .. }
         | Problem::MemoryShortage { .. }
+        | Problem::RehearsalExpiring { .. }
         | Problem::ShutdownOverdue { .. }
         | Problem::PowerCut { .. }
         | Problem::ImagesNotCopied { .. }

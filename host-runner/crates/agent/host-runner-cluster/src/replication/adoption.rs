@@ -311,6 +311,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         orphan_of: record.intent.orphan_of.take().filter(|_| !metadata.is_backup),
         restored: record.intent.restored.take().filter(|_| metadata.is_backup),
         restore: record.intent.restore.filter(|_| metadata.is_backup),
+        rehearsal: record.intent.rehearsal.take(),
         ..InstanceIntent::stopped()
     };
     if let Some(app) = intent.app.as_mut().filter(|_| metadata.is_backup) {

@@ -28,12 +28,10 @@ use super::replica_placement::shared_storages;
 use super::replica_slots::ReplicaSlots;
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
 use super::{LocalFiles, ReplicationError, snapshot_memory};
-use crate::compute::spec_copy::restored_copy;
 use crate::hypervisor::instance_dir::{
     CONSOLE_PASSWORD_FILE, InstanceFiles, SIDECAR_PREFIX, replica_storage_pool,
 };
 use crate::hypervisor::{cloud_init, firmware_state};
-use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{self, PIN_DIR_PREFIX};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir};
@@ -194,8 +192,8 @@ impl ReplicaStore {
         replicas
     }
 
-    /// Registers the unpacked `backup` as a replica. With `new_name`, it becomes the replica of a new instance. `restore`
-    /// is the ID of the restore that has yet to fill its layers, if any.
+    /// Registers the unpacked `backup` as a replica. `restore` is the ID of the restore that has yet to fill its layers,
+    /// if any.
     ///
     /// # Errors
     /// Fails if an offered file is missing from the replica's directory.
@@ -205,20 +203,8 @@ impl ReplicaStore {
         (backup, restore): (&str, Option<Uuid>),
         mut offer: ReplicaOffer,
         storages: Vec<Option<String>>,
-        new_name: Option<&str>,
         local_files: &LocalFiles,
     ) -> Result<(), ReplicationError> {
-        if let Some(name) = new_name {
-            let manifest = serde_json::from_value::<InstanceManifest>(offer.instance.take());
-            let original = manifest.ok().and_then(InstanceManifest::into_record);
-            let original = original.ok_or_else(|| ReplicationError::MalformedOffer {
-                problem: "the instance manifest is invalid".to_owned(),
-            })?;
-
-            let copy = restored_copy(original, id, name.to_owned(), crate::sys::clock::now());
-            offer.instance = serde_json::json!(InstanceManifest::from_record(&copy));
-        }
-
         // Edited in place, because the offer has members beside those of the manifest.
         if let Some(serde_json::Value::Object(intent)) = offer.instance.get_mut("intent") {
             let restoration = Restoration {

@@ -84,6 +84,13 @@ pub enum InstanceError {
     Migrating,
     #[error("{}", restore_incomplete().message)]
     Restoring,
+    #[error(
+        "{name} is a copy in a rehearsal, which stays on its host and in its sealed network, without replicas or backups; \
+         to keep its data, clone it"
+    )]
+    Sealed { name: String },
+    #[error("this host has no copy in rehearsal {id}; it has expired or was discarded")]
+    NoRehearsal { id: Uuid },
     /// The instance's firewall rules are not those that the request is based on.
     #[error("cannot change the firewall rules: someone else has changed them; read them again")]
     FirewallChanged,
@@ -333,6 +340,8 @@ impl InstanceError {
             }
             Self::Migrating => ApiError::new(ErrorCode::WrongState, message).with("action", "move"),
             Self::Restoring => restore_incomplete(),
+            Self::Sealed { .. } => ApiError::new(ErrorCode::WrongState, message).with("why", "rehearsal"),
+            Self::NoRehearsal { .. } => ApiError::new(ErrorCode::InstanceNotFound, message),
             Self::FirewallChanged => {
                 ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "firewall")
             }

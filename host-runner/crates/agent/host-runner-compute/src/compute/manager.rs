@@ -25,6 +25,7 @@ use crate::compute::hardware_rules::{
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::safety_snapshots;
+use crate::compute::seal::check_stays_sealed;
 use crate::compute::start_checks::{
     AdmissionController, AdmissionInputs, Measurement, check_can_start, check_fits_host,
     check_network_available, check_ports_free,
@@ -35,7 +36,7 @@ use crate::hypervisor::guest_agent::{GuestAgent, GuestAgentError};
 use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
 use crate::images::{BootFiles, BootMethod, ImageRef};
 use crate::state::db::{
-    InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState, SnapshotRecord, UnixUser,
+    InstanceIntent, InstanceRecord, InstanceStatus, RehearsalRecord, RuntimeState, SnapshotRecord, UnixUser,
 };
 use crate::state::mac_address::MacAddress;
 use crate::state::mac_assignment::{generate_mac, requested_mac};
@@ -98,8 +99,8 @@ pub(crate) enum InstanceSource {
     CurrentImage,
     /// The version of its image with this digest.
     ImageVersion(String),
-    /// Another instance, and the initial contents of the disks.
-    Clone(CloneSource, Vec<NewDiskSource>),
+    /// Another instance, the initial contents of the disks, and the clone's part in a rehearsal.
+    Clone(CloneSource, Vec<NewDiskSource>, Option<Box<RehearsalRecord>>),
 }
 
 impl InstanceManager {
@@ -167,10 +168,10 @@ impl InstanceManager {
         measurement: Measurement,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
         check_id(id)?;
-        let (digest, disk_sources) = match source {
-            InstanceSource::CurrentImage => (None, None),
-            InstanceSource::ImageVersion(digest) => (Some(digest), None),
-            InstanceSource::Clone(source, disks) => (None, Some((source, disks))),
+        let (digest, disk_sources, rehearsal) = match source {
+            InstanceSource::CurrentImage => (None, None, None),
+            InstanceSource::ImageVersion(digest) => (Some(digest), None, None),
+            InstanceSource::Clone(source, disks, rehearsal) => (None, Some((source, disks)), rehearsal),
         };
         let origin = self
             .find_origin(id, disk_sources.as_ref().map(|(source, _)| *source))
@@ -202,7 +203,7 @@ impl InstanceManager {
                         }
                         let mut record = self.admit_new(id, &body, caller, records, &inputs)?;
                         match &origin {
-                            Some(origin) => inherit_from_origin(&mut record, origin),
+                            Some(origin) => inherit_from_origin(&mut record, origin, rehearsal),
                             None => inputs.check_image_fits_disk(&body.spec)?,
                         }
                         Ok(UpsertAction::Insert(record))
@@ -352,7 +353,7 @@ impl InstanceManager {
         generation: u32,
         spec: &InstanceSpec,
     ) -> Result<(), InstanceError> {
-        check_id_not_reserved(id, &spec.name)?;
+        check_id_not_reserved(id, spec)?;
         if (self.recycle_bin.get(id))
             .is_some_and(|deleted| deleted.spec.placement.group != spec.placement.group)
         {
@@ -526,6 +527,7 @@ impl InstanceManager {
             }
             admit_start(&mut record, records, inputs)?;
         }
+        check_stays_sealed(&record)?;
         Ok(UpsertAction::Update(record))
     }
 
@@ -756,7 +758,9 @@ impl InstanceManager {
             .registry
             .transact(id, |records| {
                 let current = records.get(&id).filter(|current| !current.is_incoming());
-                decide(current.ok_or(InstanceError::NotFound { id })?, records)
+                let changed = decide(current.ok_or(InstanceError::NotFound { id })?, records)?;
+                changed.iter().try_for_each(check_stays_sealed)?;
+                Ok::<_, InstanceError>(changed)
             })
             .await;
         let record = match record {
@@ -962,11 +966,21 @@ pub fn check_disks_not_reserved(record: &InstanceRecord) -> Result<(), InstanceE
 }
 
 /// Gives a clone what belongs to the contents of its disks and drives.
-fn inherit_from_origin(clone: &mut InstanceRecord, origin: &InstanceRecord) {
+fn inherit_from_origin(
+    clone: &mut InstanceRecord,
+    origin: &InstanceRecord,
+    rehearsal: Option<Box<RehearsalRecord>>,
+) {
     clone.set_container_image(origin.container_image());
     clone.set_container_layer(origin.container_layer());
     clone.bind_cds(origin.cd_bindings());
     clone.intent.app = origin.intent.app.as_ref().map(|app| app.for_copy());
+
+    // The guest of a rehearsal is to notice no difference.
+    if let Some(rehearsal) = rehearsal {
+        clone.hardware.clone_from(&origin.hardware);
+        clone.join_rehearsal(*rehearsal);
+    }
 }
 
 /// Returns a copy of the record that is marked for deletion.

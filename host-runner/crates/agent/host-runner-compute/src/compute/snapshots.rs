@@ -15,7 +15,9 @@ use crate::compute::safety_snapshots::{self, Replacement};
 use crate::compute::spec_copy::{disconnect, spec_of_copy};
 use crate::compute::start_checks::check_network_available;
 use crate::hypervisor::instance_dir::{CloneSource, NewDiskSource};
-use crate::state::db::{HardwareShape, InstanceRecord, InstanceStatus, SnapshotRecord, UnixUser};
+use crate::state::db::{
+    HardwareShape, InstanceRecord, InstanceStatus, RehearsalRecord, SnapshotRecord, UnixUser,
+};
 use crate::state::registry::InstanceRecords;
 use crate::state::validation;
 use crate::sys::{clock, steady_clock};
@@ -156,18 +158,12 @@ impl InstanceManager {
         body: CloneInstance,
         caller: UnixUser,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
-        self.ensure_snapshot_image(id, snapshot).await?;
-
-        let source = self.registry.get(id).await;
-        let mut source = source.ok_or(InstanceError::NotFound { id })?;
-        source.restore_container(snapshot);
-        check_disks_not_reserved(&source)?;
-        let layers = snapshot_layers(&source, snapshot)?.to_vec();
+        let origin = self.clone_origin(id, snapshot).await?;
 
         // The guest mounts them as it boots, and two apps that write to one share corrupt it.
         let has_network_shares =
-            (source.intent.app.as_ref()).is_some_and(|app| !app.share_servers().is_empty());
-        let mut spec = spec_of_copy(source.spec, body.name);
+            (origin.intent.app.as_ref()).is_some_and(|app| !app.share_servers().is_empty());
+        let mut spec = spec_of_copy(origin.spec.clone(), body.name);
         if has_network_shares {
             disconnect(&mut spec);
         }
@@ -177,25 +173,50 @@ impl InstanceManager {
             spec,
             start: body.start,
         };
-        let disks = self.files.volumes(id, &create.spec.disks)?;
-        let sources = disks.into_iter().zip(layers);
-        let sources = sources.map(|(disk, layer)| NewDiskSource::Snapshot {
-            dir: disk.dir().to_owned(),
-            layer,
-        });
+        self.create_clone((&origin, snapshot), (body.id, create), None, caller)
+            .await
+    }
+
+    /// Returns the record of instance `id` as a clone of its snapshot inherits from it.
+    pub(super) async fn clone_origin(
+        &self,
+        id: Uuid,
+        snapshot: Uuid,
+    ) -> Result<InstanceRecord, InstanceError> {
+        self.ensure_snapshot_image(id, snapshot).await?;
+
+        let origin = self.registry.get(id).await;
+        let mut origin = origin.ok_or(InstanceError::NotFound { id })?;
+        origin.restore_container(snapshot);
+        check_disks_not_reserved(&origin)?;
+        Ok(origin)
+    }
+
+    pub(super) async fn create_clone(
+        &self,
+        (origin, snapshot): (&InstanceRecord, Uuid),
+        (id, create): (Uuid, CreateInstance),
+        rehearsal: Option<RehearsalRecord>,
+        caller: UnixUser,
+    ) -> Result<(CreateOutcome, Instance), InstanceError> {
+        let layers = snapshot_layers(origin, snapshot)?.to_vec();
+        let disks = self.files.volumes(origin.id, &create.spec.disks)?;
+        let disks = disks
+            .into_iter()
+            .zip(layers)
+            .map(|(disk, layer)| NewDiskSource::Snapshot {
+                dir: disk.dir().to_owned(),
+                layer,
+            });
+
         let source = CloneSource {
-            instance: id,
+            instance: origin.id,
             snapshot,
-            has_same_password: create.spec.hardware().windows_setup.is_some(),
+            has_same_login: rehearsal.is_some() || create.spec.hardware().windows_setup.is_some(),
         };
-        self.create_with(
-            body.id,
-            create,
-            Precondition::Unconditional,
-            caller,
-            InstanceSource::Clone(source, sources.collect()),
-        )
-        .await
+        let source = InstanceSource::Clone(source, disks.collect(), rehearsal.map(Box::new));
+        self.create_with(id, create, Precondition::Unconditional, caller, source)
+            .await
     }
 }
 

@@ -15,8 +15,12 @@ pub fn is_from_self_test(id: Uuid, name: &str) -> bool {
 }
 
 /// Refuses a marked ID for any other instance, which backup jobs would skip and a failover would not keep.
-pub(super) fn check_id_not_reserved(id: Uuid, name: &str) -> Result<(), InstanceError> {
-    if api::is_throwaway(id) && !is_from_self_test(id, name) && !name.starts_with(BUILDER_PREFIX) {
+pub(super) fn check_id_not_reserved(id: Uuid, spec: &api::InstanceSpec) -> Result<(), InstanceError> {
+    let is_pools_own = is_from_self_test(id, &spec.name)
+        || spec.name.starts_with(BUILDER_PREFIX)
+        || api::is_rehearsal_copy(id, spec);
+
+    if api::is_throwaway(id) && !is_pools_own {
         return Err(InstanceError::ReservedId { id });
     }
     Ok(())
@@ -36,7 +40,8 @@ mod tests {
             (marked, "payroll", false, false),
             (plain, "self-test-1a2b", true, false),
         ] {
-            assert_eq!(check_id_not_reserved(id, name).is_ok(), is_accepted, "{name}");
+            let spec = api::InstanceSpec::new(name, "tiny", 1, api::Mib(128));
+            assert_eq!(check_id_not_reserved(id, &spec).is_ok(), is_accepted, "{name}");
             assert_eq!(is_from_self_test(id, name), is_deleted, "{name}");
         }
     }

@@ -38,6 +38,8 @@ pub const REPLICAS_DIR: &str = "copies";
 pub const SIDECAR_PREFIX: &str = "beside-";
 /// File name of the console password in the instance directory.
 pub const CONSOLE_PASSWORD_FILE: &str = "console-password";
+/// File name of the seed disk in the instance directory.
+pub const SEED_DISK_FILE: &str = "first-boot.img";
 /// The name of [`InstanceFiles::restore_socket_dir`].
 pub const RESTORE_SOCKET_DIR: &str = "restore-socket";
 /// Maps each storage pool to the name of the instance's directory on that pool.
@@ -95,8 +97,8 @@ pub enum NewDiskSource {
 pub struct CloneSource {
     pub instance: Uuid,
     pub snapshot: Uuid,
-    /// Whether the console password stays valid in the clone. cloud-init would set a new one.
-    pub has_same_password: bool,
+    /// Whether the clone keeps the console password and the seed disk. With a new one, cloud-init sets it up anew.
+    pub has_same_login: bool,
 }
 
 /// The disks of a new instance, in order.
@@ -641,10 +643,13 @@ impl InstanceFiles {
         if let Some(source) = disks.clone_source {
             let source_dir = self.state_dir(source.instance);
             FirmwareState::read_for_snapshot(&source_dir, source.snapshot)?.write(dir)?;
-            if source.has_same_password
-                && let Ok(password) = std::fs::read(source_dir.join(CONSOLE_PASSWORD_FILE))
-            {
-                write_atomic(&dir.join(CONSOLE_PASSWORD_FILE), &password)?;
+
+            for name in [CONSOLE_PASSWORD_FILE, SEED_DISK_FILE] {
+                if source.has_same_login
+                    && let Ok(content) = std::fs::read(source_dir.join(name))
+                {
+                    write_atomic(&dir.join(name), &content)?;
+                }
             }
         }
         for (index, disk) in disks.disks.iter().enumerate() {

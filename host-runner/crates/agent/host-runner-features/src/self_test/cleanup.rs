@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::ClientError;
-use api::{RunState, TaskState, is_throwaway};
+use api::{RunState, TaskState};
 use futures::future::join_all;
 
 use super::guest::{Agent, context};
@@ -46,7 +46,7 @@ async fn remove_once(host: &Agent) -> Result<usize, ClientError> {
     let mut count = |_result: Result<(), ClientError>| found += 1;
     for task in client.tasks(&context).await? {
         // Cancels a running task, and dismisses a failed one.
-        if task.target.instance.is_some_and(is_throwaway)
+        if (task.target.instance).is_some_and(|id| is_from_self_test(id, &task.target.name))
             && (task.state == TaskState::Running || task.needs_attention())
         {
             count(client.delete_task(&context, task.id).await);

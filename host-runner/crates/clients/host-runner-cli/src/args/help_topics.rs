@@ -8,7 +8,7 @@ use clap::Command;
 const TOPICS: [(&str, &str); 8] = [
     (
         "Instances",
-        "instance hardware snapshot snapshot-schedule recycle-bin import device folder",
+        "instance hardware snapshot snapshot-schedule rehearsal recycle-bin import device folder",
     ),
     ("Images and storage", "image registry proxy storage disk capacity"),
     ("Services and apps", "service stack app container"),

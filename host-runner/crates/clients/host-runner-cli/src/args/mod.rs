@@ -44,6 +44,7 @@ mod public;
 mod recycle_bin;
 #[cfg(test)]
 mod reference;
+mod rehearsal;
 mod remote;
 mod replication;
 mod restore_test;
@@ -138,6 +139,7 @@ pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusAr
 pub use proxy::ProxyCommand;
 pub use public::PublicArgs;
 pub use recycle_bin::RecycleBinCommand;
+pub use rehearsal::{RehearsalArgs, RehearsalCommand};
 pub use remote::RemoteCommand;
 pub use replication::{ReplicaCommand, ReplicaPromoteArgs, ReplicationCommand, ReplicationEnableArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
@@ -329,6 +331,11 @@ pub enum Command {
     Replica {
         #[command(subcommand)]
         command: ReplicaCommand,
+    },
+    /// Try something on sealed copies of instances, and discard them
+    Rehearsal {
+        #[command(subcommand)]
+        command: RehearsalCommand,
     },
     /// Restore or purge deleted instances
     RecycleBin {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::client::ClientError;
 use api::{
     BackupDestination, BackupInfo, BackupLocation, ErrorCode, Presence, RegisteredInstance, RestorePoint,
-    RestoreRequest, RetentionReason, TaskKind, TaskState,
+    RestoreRequest, RetentionReason, Task, TaskKind, TaskState,
 };
 
 use super::backup_job::resolve_target;
@@ -366,10 +366,14 @@ pub(super) async fn restore(common: &CommonArgs, args: BackupRestoreArgs) -> Res
         "restoring {name} on {host_name} from the backup of {taken_at:.0}"
     ));
     if let Some(waiter) = Waiter::if_requested(args.wait) {
-        // A host runs one restore request at a time.
-        waiter
-            .new_task(&host, &before, |task| task.kind == TaskKind::Restore)
-            .await?;
+        let is_own = |task: &Task| {
+            let is_target = match &request.new_name {
+                Some(name) => task.target.name == *name,
+                None => task.target.instance == Some(request.instance),
+            };
+            task.kind == TaskKind::Restore && is_target
+        };
+        waiter.new_task(&host, &before, is_own).await?;
         print_notice(&format!("restored {name}"));
 
         if request.new_name.is_some() {

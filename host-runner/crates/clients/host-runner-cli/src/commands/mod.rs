@@ -64,6 +64,7 @@ mod recovery_key;
 mod recovery_report;
 mod recycle_bin;
 mod registry;
+mod rehearsal;
 mod remote;
 mod replica;
 mod replication;
@@ -207,6 +208,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Replication { command } => Box::pin(replication::run(&cli.common, command)).await,
         Command::Replica { command } => Box::pin(replica::run(&cli.common, command)).await,
         Command::LostInstance { command } => Box::pin(lost_instance::run(&cli.common, command)).await,
+        Command::Rehearsal { command } => Box::pin(rehearsal::run(&cli.common, command)).await,
         Command::RecycleBin { command } => Box::pin(recycle_bin::run(&cli.common, command)).await,
         Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,

@@ -50,6 +50,10 @@ pub enum AuditAction {
     SnapshotRevert,
     /// Clone an instance from a snapshot.
     SnapshotClone,
+    /// Start a copy of an instance in a rehearsal.
+    RehearsalCopy,
+    /// Extend a rehearsal.
+    RehearsalExtend,
     /// Create or change a snapshot schedule.
     SnapshotScheduleSet,
     /// Disable a snapshot schedule.

@@ -136,6 +136,10 @@ pub struct BackupProgress {
 pub struct RestoreStatus {
     /// The name of the backup's target. Empty for a moment after the agent has started.
     pub target: String,
+    /// The ID of that target, if it is S3-compatible storage or an SFTP server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub remote_target: Option<Uuid>,
     /// Progress from 0 to 100. Absent until the backup is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -135,7 +135,8 @@ impl BackupJobSpec {
     /// Returns whether the job selects an instance, on a host that it covers.
     pub fn selects(&self, id: Uuid, spec: &crate::InstanceSpec) -> bool {
         let group = spec.placement.group.as_ref();
-        !spec.disks.is_empty() && BackupSelection::includes(self.selection.as_ref(), id, group)
+        let has_data = !spec.disks.is_empty() && !crate::is_rehearsal_copy(id, spec);
+        has_data && BackupSelection::includes(self.selection.as_ref(), id, group)
     }
 
     /// Returns whether the job selects instances on a host.

@@ -117,6 +117,11 @@ pub enum BatchAction {
         snapshot: TemporarySnapshot,
         request: CloneInstance,
     },
+    /// Starts a copy in a rehearsal. If its source is a snapshot, the step takes that and deletes it afterwards.
+    Rehearse {
+        rehearsal: Uuid,
+        request: super::RehearseInstance,
+    },
     /// Saves an instance as an image from a snapshot that is deleted afterwards.
     SaveImage {
         snapshot: TemporarySnapshot,
@@ -158,6 +163,7 @@ impl BatchAction {
             Self::Replicate { .. } => "replicate",
             Self::ResetLab { .. } => "reset_lab",
             Self::Clone { .. } => "clone",
+            Self::Rehearse { .. } => "rehearse",
             Self::SaveImage { .. } => "save_image",
             Self::DeleteImage { .. } => "delete_image",
             Self::DeployApp(_) => "deploy_app",

@@ -172,6 +172,15 @@ pub enum Problem {
         /// Instance name.
         name: String,
     },
+    /// The host is about to discard its copies in a rehearsal.
+    RehearsalExpiring {
+        /// Rehearsal ID.
+        id: Uuid,
+        /// Rehearsal name.
+        name: String,
+        /// When the first copy is discarded.
+        expires_at: super::Timestamp,
+    },
     /// A guest has missed its shutdown deadline, and is still on.
     ShutdownOverdue {
         /// Instance ID.
@@ -455,6 +464,7 @@ impl Problem {
             } => format!("{id} {was_rolled_back}"),
             Self::InstanceFailed { id, .. }
             | Self::RestoreStalled { id, .. }
+            | Self::RehearsalExpiring { id, .. }
             | Self::ShutdownOverdue { id, .. }
             | Self::PowerCut { id, .. }
             | Self::AppFailing { id, .. }

@@ -857,6 +857,10 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub restoring: Option<Box<super::RestoreStatus>>,
+    /// Present if it is a copy in a rehearsal. Deleting it then bypasses the recycle bin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub rehearsal: Option<Box<super::RehearsalCopy>>,
     /// Port forwards whose requested host ports were in use on this host during a failover. The host chose
     /// other ports and removed the fixed ones from the spec. Cleared on the next start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -89,6 +89,7 @@ impl RegisteredInstance {
             recovered: None,
             restored: None,
             restoring: None,
+            rehearsal: None,
             ports_given_up: Vec::new(),
             left_of: None,
             reset_to: None,

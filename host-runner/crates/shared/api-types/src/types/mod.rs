@@ -57,6 +57,7 @@ mod pool_restore;
 mod prometheus;
 mod protection;
 mod record;
+mod rehearsal;
 mod replication;
 mod restore_point;
 mod restore_test;
@@ -247,6 +248,10 @@ pub use prometheus::{
 };
 pub use protection::{InstanceProtection, PoolChange, ProtectionLoss, ProtectionPreview, Safeguard};
 pub use record::{PoolRecord, RECORD_BYTES_MAX, RecordQuery, RecordSet};
+pub use rehearsal::{
+    AcceptedRehearsalCopy, ExtendRehearsal, REHEARSAL_LIFETIME_S, RehearsalCopy, RehearsalSource,
+    RehearseInstance, is_rehearsal_copy, rehearsal_copy_id, rehearsal_name,
+};
 pub use replication::{
     InstanceMigration, InstancePresence, InstanceReplication, MigrateInstance, MigrationBlocker,
     MigrationChannel, MigrationPhase, MigrationReadiness, MigrationRequest, MissingFile, MissingFiles,

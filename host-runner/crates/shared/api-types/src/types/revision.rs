@@ -101,6 +101,16 @@ impl HostInfo {
         Err(version_mismatch(name, "file_restore", message))
     }
 
+    /// Refuses a copy in a rehearsal, if the agent cannot make one.
+    pub fn check_rehearsal(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!("cannot start a rehearsal; upgrade the agent on {name}");
+        Err(version_mismatch(name, "rehearsal", message))
+    }
+
     /// Returns whether the agent can carry out a batch that changes these hosts.
     pub fn can_run_batch(&self, mut hosts: impl Iterator<Item = Uuid>) -> bool {
         let peers = self.links.as_ref().map_or(&[][..], |network| &network.machines);

@@ -449,7 +449,7 @@ impl Client {
     /// /v1/backups` reports progress.
     ///
     /// # Errors
-    /// Fails with [`WrongState`](crate::ErrorCode::WrongState) while another restore is in progress.
+    /// Fails with [`WrongState`](crate::ErrorCode::WrongState) while another restore of the instance is queued.
     pub async fn restore_backup(
         &self,
         context: &RequestContext,

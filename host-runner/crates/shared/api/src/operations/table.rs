@@ -619,6 +619,27 @@ macro_rules! tables { ($expand:ident) => {
                 409 "The host cannot admit the clone, or the name is in use", 422 "The name is invalid";
         }
 
+        /// Starts a copy of an instance in a rehearsal, a sealed network in which it has its original's addresses.
+        ///
+        /// The client chooses the rehearsal's ID, and its copies may be on several hosts. A copy is an instance with the
+        /// member `rehearsal`, and deleting that discards it. Idempotent.
+        ADD_REHEARSAL_COPY: POST "/v1/rehearsals/{id}/copies" (id: Uuid = "Rehearsal ID") body(&RehearseInstance)
+            -> AcceptedRehearsalCopy {
+            client: add_rehearsal_copy "start a copy in a rehearsal";
+            with: audit(AuditAction::RehearsalCopy), timeout(REPOSITORY_TIMEOUT);
+            responses: 202, 404 "The instance or the snapshot does not exist",
+                409 "The host cannot admit the copy, the name is in use, or the backup cannot be read",
+                422 "The name or the lifetime is invalid";
+        }
+
+        /// Sets when this host discards its copies in a rehearsal.
+        EXTEND_REHEARSAL: POST "/v1/rehearsals/{id}/extend" (id: Uuid = "Rehearsal ID") body(&ExtendRehearsal) -> () {
+            client: extend_rehearsal "extend a rehearsal";
+            with: audit(AuditAction::RehearsalExtend);
+            responses: 204 "The copies have the new lifetime", 404 "The host has no copy in the rehearsal",
+                422 "The lifetime is invalid";
+        }
+
         /// Creates or replaces an instance's snapshot schedule.
         ///
         /// A new schedule takes its first snapshot immediately. After each successful run, the oldest scheduled
@@ -2027,7 +2048,7 @@ macro_rules! tables { ($expand:ident) => {
         RESTORE_BACKUP: POST "/v1/backups/restore" () body(&RestoreOptions) -> BackupStatus {
             client: restore_backup_with_options "restore a backup";
             with: audit(AuditAction::BackupsRestore), timeout(REPOSITORY_TIMEOUT);
-            responses: 202, 409 "Another restore is running, or the storage cannot be used";
+            responses: 202, 409 "The instance is already being restored, or the storage cannot be used";
         }
 
         /// Retries the restores that failed last time. Available for one day.

@@ -37,6 +37,7 @@ pub fn is_one_request(action: &BatchAction) -> bool {
         BatchAction::RemoveUser { instances, .. } => instances.is_empty(),
         BatchAction::ExitMaintenance { drain } => drain.is_none(),
         BatchAction::Clone { .. }
+        | BatchAction::Rehearse { .. }
         | BatchAction::SaveImage { .. }
         | BatchAction::DeleteImage { .. }
         | BatchAction::DeployApp(_)
@@ -129,11 +130,13 @@ pub async fn perform(
                 .await
         }
         BatchAction::Clone { snapshot, request } => {
-            Box::pin(snapshots::clone_instance(
-                &hosts.client(host)?,
-                context,
-                snapshot,
-                request,
+            let client = hosts.client(host)?;
+            Box::pin(snapshots::clone_instance(&client, context, snapshot, request)).await
+        }
+        BatchAction::Rehearse { rehearsal, request } => {
+            let client = hosts.client(host)?;
+            Box::pin(snapshots::add_rehearsal_copy(
+                &client, context, *rehearsal, request,
             ))
             .await
         }
@@ -142,14 +145,8 @@ pub async fn perform(
             image,
             request,
         } => {
-            Box::pin(snapshots::save_image(
-                &hosts.client(host)?,
-                context,
-                snapshot,
-                image,
-                request,
-            ))
-            .await
+            let client = hosts.client(host)?;
+            Box::pin(snapshots::save_image(&client, context, snapshot, image, request)).await
         }
         BatchAction::DeleteImage { image, holders } => {
             delete_image(hosts, context, host, image, holders).await

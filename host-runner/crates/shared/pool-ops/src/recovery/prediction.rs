@@ -94,8 +94,10 @@ impl<'a> HostFailure<'a> {
     /// `before` is the instances' present protection.
     fn predict(mut self, before: &[InstanceProtection]) -> HostRecovery {
         let failed = self.failed;
-        let is_live =
-            |instance: &&Instance| instance.left_of.is_none() && instance.state != RunState::Deleting;
+        let is_live = |instance: &&Instance| {
+            let is_copy = instance.left_of.is_some() || instance.rehearsal.is_some();
+            !is_copy && instance.state != RunState::Deleting
+        };
         let mut instances: Vec<&Instance> = failed.instances.iter().filter(is_live).collect();
         // Capacity goes to whichever starts first. HA starts its instances in the order of their ids, services
         // replace their members at about the same time, and a user acts last.

@@ -11,6 +11,7 @@ mod disk_move;
 mod mirror;
 mod mirror_state;
 mod record;
+mod rehearsal;
 mod reserve;
 mod restore;
 mod row;
@@ -36,6 +37,7 @@ pub use record::{
     InstanceStatus, LaunchRecord, MemoryOrigin, MigrationState, PowerState, ReinstallOrigin, ReplicationJob,
     RuntimeState, SnapshotJob, SnapshotRecord, UnixUser,
 };
+pub use rehearsal::{ExpiryStep, RehearsalRecord};
 pub use restore::{RestorePhase, RestoreState};
 pub use row::QuarantinedRow;
 

@@ -97,6 +97,9 @@ pub struct InstanceIntent {
     /// The ID of the restore that is still filling the disks' layers. It stays with them, also in the recycle bin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Uuid>,
+    /// Present if the instance is a copy in a rehearsal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Box<super::RehearsalRecord>>,
     /// Whether fixed host ports may be replaced if they are in use. Set when this run replaces a failed one,
     /// where starting matters more than keeping the port numbers.
     #[serde(rename = "stands_in", default, skip_serializing_if = "std::ops::Not::not")]
@@ -386,6 +389,7 @@ impl InstanceIntent {
             recovered: None,
             restored: None,
             restore: None,
+            rehearsal: None,
             may_reassign_ports: false,
             reassigned_ports: Vec::new(),
             reassigned_udp_ports: Vec::new(),
@@ -1054,6 +1058,7 @@ impl InstanceRecord {
             recovered: self.intent.recovered,
             restored: self.intent.restored.clone(),
             restoring: self.restore_status().map(Box::new),
+            rehearsal: (self.intent.rehearsal.as_ref()).map(|rehearsal| Box::new(rehearsal.copy.clone())),
             ports_given_up: self.intent.reassigned_ports.clone(),
             left_of: self.intent.orphan_of.clone(),
             reset_to: self.intent.reinstalled_as,
@@ -1067,7 +1072,7 @@ impl InstanceRecord {
                 .map(|app| Box::new(app.to_api(self.app_faults()))),
             snapshot_schedule: (self.intent.snapshot_job.as_ref()).map(|job| Box::new(job.to_api())),
             pending_hardware: self.intent.pending_hardware.clone(),
-            macs: (self.macs.iter().take(self.spec.networks.len()))
+            macs: (self.guest_macs().iter().take(self.spec.networks.len()))
                 .map(MacAddress::to_string)
                 .collect(),
             disk_move: (self.active_disk_move()).map(|disk_move| Box::new(disk_move.to_api())),

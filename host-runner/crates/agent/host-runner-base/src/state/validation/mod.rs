@@ -179,7 +179,7 @@ pub fn check_label(field: &'static str, given: &str) -> Result<(), ValidationErr
     Ok(())
 }
 
-fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
+pub fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
     if bounds.contains(value) {
         return Ok(());
     }

@@ -52,7 +52,7 @@ pub use self::image::{DiskReader, HoleFinder};
 use self::merge_policy::Urgency;
 pub use self::qcow2_view::Qcow2View;
 pub use self::relocate::has_pins;
-pub use self::restoring::{RESTORING_PREFIX, restore_incomplete};
+pub use self::restoring::{ChainOutline, RESTORING_PREFIX, restore_incomplete};
 pub use self::sourced::SourcedDisk;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};

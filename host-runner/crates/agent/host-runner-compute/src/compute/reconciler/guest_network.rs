@@ -107,7 +107,8 @@ impl GuestNetwork {
                 can_use_vhost,
             }
         };
-        let nics = record.macs.iter().zip(&record.spec.networks);
+        let macs = record.guest_macs();
+        let nics = macs.iter().zip(&record.spec.networks);
         nics.enumerate().map(nic).collect()
     }
 }

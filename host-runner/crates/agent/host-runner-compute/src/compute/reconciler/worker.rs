@@ -1282,7 +1282,7 @@ impl InstanceWorker {
         let placement = &record.spec.placement;
         let is_stateless = placement.service.is_some() && !placement.keeps_data;
         let has_data = !is_stateless || container::has_volumes(&self.context.images, record).await;
-        let should_recycle = has_data && !has_migrated;
+        let should_recycle = has_data && !has_migrated && record.intent.rehearsal.is_none();
         let replica_dir = record.is_incoming().then(|| files.replica_dir(id));
 
         // Deleting a large disk can take a while.

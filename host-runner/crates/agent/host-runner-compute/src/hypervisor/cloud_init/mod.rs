@@ -38,9 +38,8 @@ use crate::sys::architecture::with_serial_port;
 use crate::sys::fs::{FileError, file_error, rename, write_private};
 
 pub use self::validate::validate;
+pub use crate::hypervisor::instance_dir::SEED_DISK_FILE;
 
-/// File name of the seed disk in the instance directory.
-pub const SEED_DISK_FILE: &str = "first-boot.img";
 /// Large enough for the SSH keys and user-data of the largest valid spec.
 const SEED_DISK_BYTES: u64 = 1024 * 1024;
 /// Omits characters that are easily confused with others.
@@ -138,6 +137,11 @@ pub fn ensure_seed_disk(
     };
     let path = dir.join(SEED_DISK_FILE);
     let is_new = !path.exists();
+    if record.intent.rehearsal.is_some() && !is_new {
+        // With its original's disk, the guest does not take itself for a new machine.
+        return Ok(Some(SeedDisk { path, is_new }));
+    }
+
     let password = match console_password(dir)? {
         Some(password) if !is_new => password,
         // The password file is gone. Leave the disk unchanged: the guest would not accept a new password.
@@ -152,7 +156,7 @@ pub fn ensure_seed_disk(
     let inputs = SeedInputs {
         id: record.id,
         name: &record.spec.name,
-        macs: &record.macs,
+        macs: &record.guest_macs(),
         attachments: &attachments,
         address,
         shell: login_shell(&record.spec.image),

@@ -332,11 +332,13 @@ impl HealthMonitor {
         }
     }
 
+    /// Finds the guests whose end is overdue, was forced, or is near.
     async fn shutdown_problems(&self, started_at: Instant) -> Vec<Problem> {
         let find = |records: &InstanceRecords| -> Vec<Problem> {
             records
                 .values()
                 .filter_map(|record| shutdowns::problem(record, started_at.elapsed(), now()))
+                .chain(crate::compute::rehearsal::expiry_warnings(records))
                 .collect()
         };
         self.registry.read(find).await

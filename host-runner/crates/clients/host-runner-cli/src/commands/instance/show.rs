@@ -33,6 +33,10 @@ pub(super) fn format_addresses(instance: &Instance) -> String {
 
 /// Returns an instance's addresses for a list, which also says if its NICs are disconnected.
 pub(super) fn format_listed_addresses(instance: &Instance) -> String {
+    if let Some(copy) = &instance.rehearsal {
+        return format!("(sealed copy of {})", copy.original_name);
+    }
+
     let addresses = format_addresses(instance);
     if !instance.spec.is_disconnected() {
         return addresses;
