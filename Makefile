@@ -47,7 +47,7 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run host-runner/tools/setup.sh host-runner/tools/setup/apt-install tests/release-check tests/boot-guest host-runner/tools/*-wrapper tests/build-released-*.sh \
 	host-runner/crates/agent/host-runner-features/src/apps/guest/boot.sh host-runner/crates/agent/host-runner-features/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
-	tests/write-release-fixture.sh
+	tests/write-release-fixture.sh host-runner/crates/agent/host-runner-backup/src/browse/file_restore/restore.sh
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/crates/agent/host-runner-features/src/apps/guest/,base.sh setup.sh project.sh)
 
