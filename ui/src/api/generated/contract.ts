@@ -342,7 +342,7 @@ after: number, } } | { "name": "notifications_test", "args": Record<symbol, neve
 /**
  * Whether to leave out the resolved ones.
  */
-open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_session_restore", "args": { session: BackupSessionRef, request: RestoreBackupFile, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "export_prepare", "args": { host: string, id: string, export: string, request: StartExport, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "imports_start", "args": { imports: Array<PlacedImport>, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
+open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_session_restore", "args": { session: BackupSessionRef, request: RestoreBackupFile, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "export_prepare", "args": { host: string, id: string, export: string, request: StartExport, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "imports_start", "args": { imports: Array<PlacedImport>, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "host_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -395,7 +395,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, rehearsal_preview: Array<RehearsalPreviewCopy>, rehearsal_start: Array<BatchStepStatus>, rehearsal_extend: null, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_session_restore: FileRestore, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, rehearsal_preview: Array<RehearsalPreviewCopy>, rehearsal_start: Array<BatchStepStatus>, rehearsal_extend: null, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, backup_session_restore: FileRestore, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -2400,8 +2400,8 @@ without_identity?: boolean,
  */
 memory_mib?: Mib, 
 /**
- * Whether the saved memory is unusable because the instance's vCPUs, memory or NICs have changed since.
- * A rollback then boots from the disks.
+ * Whether the saved memory is unusable because the instance's vCPUs, memory or NICs have changed since,
+ * or its present host's CPU cannot continue the guest. A rollback then boots from the disks.
  */
 memory_is_unfit?: boolean, 
 /**
@@ -2832,6 +2832,19 @@ at: Timestamp, };
  * What an instance without a usable replica has instead.
  */
 export type Fallback = "shared_storage" | "backups" | "past_backups" | "earlier_target" | "own_disk" | "unknown" | "nothing";
+
+/**
+ * The restore of a file or a directory that a host has accepted.
+ */
+export type FileRestore = { 
+/**
+ * The task that carries it out.
+ */
+task: Task, 
+/**
+ * The path that the result will have in the guest.
+ */
+destination: string, };
 
 /**
  * State of a file upload to a user's home directory in an instance.
@@ -9109,6 +9122,28 @@ data_at: Timestamp, };
 export type RestorationSource = "snapshot" | "backup" | "recycle_bin" | "unknown";
 
 /**
+ * Body of `POST /v1/backup-sessions/{id}/restores`.
+ */
+export type RestoreBackupFile = { 
+/**
+ * Name of the volume.
+ */
+volume: string, 
+/**
+ * Absolute path of a regular file, a symbolic link or a directory within the volume.
+ */
+path: string, 
+/**
+ * Absolute path of the guest's directory that receives it. By default, the one in which it was.
+ */
+folder: string | null, 
+/**
+ * Whether it replaces what has its name. A replaced directory is kept as `NAME.replaced-TIME`. Otherwise, if its
+ * name is taken, it gets one with the time of the backup.
+ */
+replace: boolean, };
+
+/**
  * The host that is chosen for a restore.
  */
 export type RestoreHost = { 
@@ -10760,10 +10795,6 @@ instance: string,
  */
 name: string, };
 
-export type FileRestore = { task: Task, destination: string, };
-
-export type RestoreBackupFile = { volume: string, path: string, folder: string | null, replace: boolean, };
-
 /**
  * Body of `POST /v1/backup-sessions/{id}/downloads`.
  */
@@ -11187,7 +11218,8 @@ export type TaskStep = {
  */
 kind: TaskStepKind, 
 /**
- * Name of the instance, host, user or image, for a step of a plan, a rolling update or a batch.
+ * Name of the instance, host, user or image, for a step of a plan, a rolling update or a batch. For a file
+ * restore, the path in the guest.
  */
 subject: string | null, 
 /**
