@@ -6,7 +6,7 @@ mod long {
     use uuid::Uuid;
 
     use super::super::switched_nics::{ROUTER, can_ping, start_two_hosts};
-    use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, guest_http_get, read_marker, write_marker};
+    use crate::agent_host::{AgentHost, SETTLE_TIMEOUT, guest_http_get, write_marker};
     use crate::guest_console::run_in_guest;
 
     fn try_cli(host: &AgentHost, line: &str) -> Result<String, TestError> {
@@ -23,6 +23,12 @@ mod long {
     async fn create(host: &AgentHost, name: &str) -> Instance {
         let id = host.create_instance_with(name, |spec| spec.disks = vec![DiskSpec::new(Mib(16))]);
         host.wait_until_ready(id.await).await
+    }
+
+    /// The brackets tell the answer from the console's earlier output.
+    async fn assert_marker(host: &AgentHost, id: Uuid, expected: &str) {
+        let output = run_in_guest(&mut host.shell(id).await, "echo \"[$(cat /data/file)]\"").await;
+        assert!(output.contains(&format!("[{expected}]")), "{output}");
     }
 
     /// Returns a copy once its guest is up.
@@ -67,7 +73,7 @@ mod long {
             copy_on(&atlas, "web-rehearsal").await,
             copy_on(&borea, "db-rehearsal").await,
         );
-        assert_eq!(read_marker(&borea, db_copy.id).await, "today");
+        assert_marker(&borea, db_copy.id, "today").await;
         write_marker(&borea, db_copy.id, "rehearsed").await;
 
         // Each side finds its own `db`, under the same name and address.
@@ -108,12 +114,12 @@ mod long {
         cli(&atlas, "rehearsal discard web-rehearsal --yes");
         wait_until_nothing_is_left(&atlas, web_copy.id).await;
         wait_until_nothing_is_left(&borea, db_copy.id).await;
-        assert_eq!(read_marker(&borea, db.id).await, "today");
+        assert_marker(&borea, db.id, "today").await;
 
         // A copy from a restore point, which no job backs up, and whose time runs out.
         cli(&atlas, "rehearsal start db --as-of 2999-01-01");
         let copy = copy_on(&borea, "db-rehearsal").await;
-        assert_eq!(read_marker(&borea, copy.id).await, "tuesday");
+        assert_marker(&borea, copy.id, "tuesday").await;
         let mark = copy.rehearsal.expect("copy is marked");
         assert_eq!(mark.address, db.address);
 

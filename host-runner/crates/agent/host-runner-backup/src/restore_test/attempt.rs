@@ -92,6 +92,7 @@ impl BackupManager {
             match on_demand.and_then(|unpacking| unpacking.problem()) {
                 Some(problem) if booted.is_err() => {
                     result.test.outcome = RestoreTestOutcome::RestoreFailed;
+                    result.test.restore_ms = None;
                     Err(self.failed_read(record, &tested, problem).await)
                 }
                 _ => booted,

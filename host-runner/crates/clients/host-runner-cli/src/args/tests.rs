@@ -24,6 +24,7 @@ const NEVER_EDITING: &[&str] = &[
     "metrics",
     "plan",
     "pool notifications add",
+    "rehearsal",
     "serve",
     "setup", // `--user` selects the user.
     "simulate",
