@@ -1,7 +1,9 @@
 //! Rehearsals with real guests on two hosts, driven through the command line.
 
 mod long {
-    use api::{DiskSpec, ExtendRehearsal, Instance, Mib};
+    use api::{
+        BatchAction, BatchStep, DiskSpec, Instance, Mib, RehearsalSource, RehearseInstance, StartBatch,
+    };
     use support::{TestError, host_runner, run, wait_until_async};
     use uuid::Uuid;
 
@@ -116,7 +118,7 @@ mod long {
         wait_until_nothing_is_left(&borea, db_copy.id).await;
         assert_marker(&borea, db.id, "today").await;
 
-        // A copy from a restore point, which no job backs up, and whose time runs out.
+        // A copy from a restore point, which no job backs up.
         cli(&atlas, "rehearsal start db --as-of 2999-01-01");
         let copy = copy_on(&borea, "db-rehearsal").await;
         assert_marker(&borea, copy.id, "tuesday").await;
@@ -126,21 +128,45 @@ mod long {
         cli(&atlas, "backup job run nightly --wait");
         assert!(!cli(&atlas, "backup list").contains("rehearsal"));
 
-        let request = ExtendRehearsal { lifetime_s: 10 };
-        let shortened = borea
-            .client
-            .extend_rehearsal(&borea.context, mark.rehearsal, &request);
-        shortened.await.expect("lifetime is set");
-        let is_warned = async || {
-            let current = borea.client.instance(&borea.context, copy.id).await;
-            current
-                .expect("warning comes first")
-                .rehearsal?
-                .is_expiring
-                .then_some(())
+        let end = |hours: u32| {
+            cli(&atlas, &format!("rehearsal extend db-rehearsal --hours {hours}"));
+            let listed = cli(&atlas, "rehearsal list --json");
+            let listed: Vec<Instance> = serde_json::from_str(&listed).expect("list is JSON");
+            listed[0].rehearsal.as_ref().expect("copy is marked").expires_at
         };
-        let warned = wait_until_async("the host warns", SETTLE_TIMEOUT, is_warned);
-        warned.await.expect("host warns");
+        assert_eq!(end(1), mark.expires_at);
+        assert!(end(48) > mark.expires_at);
+
+        cli(&atlas, "rehearsal discard db-rehearsal --yes");
         wait_until_nothing_is_left(&borea, copy.id).await;
+        check_expiry(&borea, db.id).await;
+    }
+
+    async fn check_expiry(host: &AgentHost, original: Uuid) {
+        let (client, context) = (&host.client, &host.context);
+        let name = "brief".to_owned();
+        let step = BatchStep {
+            machine: host.info().await.id,
+            name: name.clone(),
+            action: BatchAction::Rehearse {
+                rehearsal: Uuid::now_v7(),
+                request: RehearseInstance {
+                    instance: original,
+                    name,
+                    source: RehearsalSource::Snapshot(Uuid::now_v7()),
+                    lifetime_s: 10,
+                    lan_address: None,
+                },
+            },
+        };
+        let batch = StartBatch::of([step]);
+        (client.start_batch(context, Uuid::now_v7(), &batch).await).expect("batch starts");
+
+        let find_warned = async || {
+            let copy = client.instances_named(context, "brief").await.ok()?.pop()?;
+            copy.rehearsal?.is_expiring.then_some(copy.id)
+        };
+        let warned = wait_until_async("the host warns", SETTLE_TIMEOUT, find_warned).await;
+        wait_until_nothing_is_left(host, warned.expect("warning comes first")).await;
     }
 }

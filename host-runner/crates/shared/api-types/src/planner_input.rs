@@ -184,6 +184,7 @@ pub fn placed_instance(
         activity: activity(instance),
         needs: Requirements {
             memory_mib: instance.spec.reserved_memory(instance.loan()),
+            is_disposable: instance.rehearsal.is_some(),
             mobility: match needs.mobility {
                 Mobility::Live if !supports_live_migration(instance) => Mobility::Cold,
                 other => other,

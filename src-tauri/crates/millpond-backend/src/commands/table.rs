@@ -204,7 +204,7 @@ commands! { |app, context|
         rehearsals::start(app, context, batch, selection, lifetime_s).await?
     };
 
-    /// Lets the copies of a rehearsal last for `lifetime_s` from now.
+    /// Lets the copies of a rehearsal last for at least `lifetime_s` from now.
     RehearsalExtend { rehearsal: Uuid, lifetime_s: u32 } -> (), write()
         => rehearsals::extend(app, context, rehearsal, lifetime_s).await?;
 

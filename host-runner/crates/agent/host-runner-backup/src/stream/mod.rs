@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::{BackupProgress, Problem, TaskKind};
+use api::{BackupProgress, ErrorCode, Problem, RunState, TaskKind};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -133,13 +133,14 @@ impl BackupManager {
         self.instances.registry.read(oldest).await
     }
 
-    /// Returns a problem for each stream that gets no data.
+    /// Returns a problem for each stream that gets no data, or not that which its guest waits for.
     pub async fn stalled_restores(&self) -> Vec<Problem> {
         let list = |records: &InstanceRecords| -> Vec<Problem> {
             let stalled = records.values().filter(|record| {
-                record
-                    .restore_status()
-                    .is_some_and(|status| status.problem.is_some())
+                let is_waiting = record.status.state == RunState::Paused
+                    && (record.status.failure.as_ref())
+                        .is_some_and(|failure| failure.code == ErrorCode::RestoreIncomplete);
+                (record.restore_status()).is_some_and(|status| status.problem.is_some() || is_waiting)
             });
             let problems = stalled.map(|record| Problem::RestoreStalled {
                 id: record.id,

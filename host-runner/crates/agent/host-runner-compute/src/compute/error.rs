@@ -86,7 +86,7 @@ pub enum InstanceError {
     Restoring,
     #[error(
         "{name} is a copy in a rehearsal, which stays on its host and in its sealed network, without replicas or backups; \
-         to keep its data, clone it"
+         to keep its data, clone it and change the clone's networks"
     )]
     Sealed { name: String },
     #[error("this host has no copy in rehearsal {id}; it has expired or was discarded")]

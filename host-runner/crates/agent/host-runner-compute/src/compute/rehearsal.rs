@@ -172,7 +172,7 @@ impl InstanceManager {
         created.await.map(drop)
     }
 
-    /// Lets this host's copies in a rehearsal last for `lifetime_s` from now.
+    /// Lets this host's copies in a rehearsal last for at least `lifetime_s` from now.
     pub async fn extend_rehearsal(&self, rehearsal: Uuid, lifetime_s: u32) -> Result<(), InstanceError> {
         check_range("lifetime_s", lifetime_s, REHEARSAL_LIFETIME_S)?;
 

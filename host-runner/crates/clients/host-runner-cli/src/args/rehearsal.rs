@@ -48,6 +48,8 @@ pub enum RehearsalCommand {
         output: JsonArgs,
     },
     /// Keep the copies of a rehearsal for longer
+    ///
+    /// A rehearsal that would last longer anyway keeps its end.
     Extend {
         #[command(flatten)]
         rehearsal: RehearsalArgs,

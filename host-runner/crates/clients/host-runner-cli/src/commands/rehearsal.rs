@@ -47,12 +47,12 @@ pub async fn run(common: &CommonArgs, command: RehearsalCommand) -> Result<ExitC
             let request = ExtendRehearsal {
                 lifetime_s: lifetime.seconds(),
             };
-            let (_, id, copies) = Box::pin(locate(common, &rehearsal)).await?;
+            let (entry, id, copies) = Box::pin(locate(common, &rehearsal)).await?;
             for Located { agent, .. } in &copies {
                 let extended = agent.client.extend_rehearsal(&agent.context, id, &request).await;
                 extended.map_err(|err| agent.wrap_error(err))?;
             }
-            print_notice(&format!("extended {}", api::rehearsal_name(id)));
+            print_members(&members_of(&entry, id).await?, JsonArgs { json: false })?;
         }
         RehearsalCommand::Discard {
             rehearsal,
@@ -101,8 +101,7 @@ async fn start(
     let ended = agent.run_batch("copying", &batch).await?;
 
     // Also after a failure, because the other copies run until they are discarded.
-    let mut started = members(agent.all_instances().await?);
-    started.retain(|(_, copy)| copy.rehearsal == rehearsal.id);
+    let started = members_of(agent, rehearsal.id).await?;
     if !started.is_empty() {
         print_members(&started, output)?;
     }
@@ -159,6 +158,12 @@ fn members(instances: Vec<Located>) -> Vec<Member> {
 
     members.sort_by_key(|(_, copy)| copy.rehearsal);
     members
+}
+
+async fn members_of(agent: &AgentClient, rehearsal: Uuid) -> Result<Vec<Member>, RequestError> {
+    let mut members = members(agent.all_instances().await?);
+    members.retain(|(_, copy)| copy.rehearsal == rehearsal);
+    Ok(members)
 }
 
 /// Returns the connection, the ID of a rehearsal, and its copies.

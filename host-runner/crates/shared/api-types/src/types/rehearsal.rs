@@ -76,7 +76,7 @@ pub struct AcceptedRehearsalCopy {
 /// Body of `POST /v1/rehearsals/{id}/extend`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExtendRehearsal {
-    /// Seconds from now until the copies are discarded: from 10 to 604,800.
+    /// The least number of seconds from now until the copies are discarded: from 10 to 604,800.
     pub lifetime_s: u32,
 }
 

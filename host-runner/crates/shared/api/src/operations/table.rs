@@ -632,11 +632,11 @@ macro_rules! tables { ($expand:ident) => {
                 422 "The name or the lifetime is invalid";
         }
 
-        /// Sets when this host discards its copies in a rehearsal.
+        /// Postpones the end of this host's copies in a rehearsal. It never brings that forward.
         EXTEND_REHEARSAL: POST "/v1/rehearsals/{id}/extend" (id: Uuid = "Rehearsal ID") body(&ExtendRehearsal) -> () {
             client: extend_rehearsal "extend a rehearsal";
             with: audit(AuditAction::RehearsalExtend);
-            responses: 204 "The copies have the new lifetime", 404 "The host has no copy in the rehearsal",
+            responses: 204 "The copies last at least that long", 404 "The host has no copy in the rehearsal",
                 422 "The lifetime is invalid";
         }
 

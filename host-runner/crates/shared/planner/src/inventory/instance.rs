@@ -137,6 +137,9 @@ pub struct Requirements {
     /// How the instance may be migrated.
     #[serde(default)]
     pub mobility: Mobility,
+    /// Whether it need not restart if its host fails, as a copy in a rehearsal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_disposable: bool,
 }
 
 impl Requirements {
@@ -157,6 +160,7 @@ impl Requirements {
             pin: None,
             priority: 0,
             mobility: Mobility::Live,
+            is_disposable: false,
         }
     }
 

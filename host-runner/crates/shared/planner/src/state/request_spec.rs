@@ -40,6 +40,8 @@ pub struct RequestSpec {
     pub priority: i32,
     /// How the instance may be migrated.
     pub mobility: Mobility,
+    /// Whether it need not restart if its host fails.
+    pub is_disposable: bool,
 }
 
 /// A disk requirement with its storage pool name interned.
@@ -140,6 +142,7 @@ impl Pool {
                 machine: self.host_indices.get(&id).copied(),
             }),
             priority: needs.priority,
+            is_disposable: needs.is_disposable,
             mobility: if is_understood {
                 needs.mobility
             } else {

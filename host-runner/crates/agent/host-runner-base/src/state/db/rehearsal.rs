@@ -34,10 +34,15 @@ fn after(time: Timestamp, seconds: u32) -> Timestamp {
 }
 
 impl RehearsalRecord {
-    /// Lets the copy last for `lifetime_s` from `now`.
+    /// Lets the copy last for at least `lifetime_s` from `now`.
     pub fn extend(&mut self, lifetime_s: u32, now: Timestamp) {
+        let end = after(now, lifetime_s);
+        if end <= self.copy.expires_at {
+            return;
+        }
+
         self.lifetime_s = lifetime_s;
-        self.copy.expires_at = after(now, lifetime_s);
+        self.copy.expires_at = end;
         self.copy.is_expiring = false;
     }
 
@@ -119,6 +124,13 @@ mod tests {
 
         record.extend(24 * HOUR_S, at_hour(24));
         assert_eq!(record.due_step(at_hour(25)), None);
+    }
+
+    #[test]
+    fn extension_never_brings_the_end_forward() {
+        let mut record = for_a_day();
+        record.extend(HOUR_S, at_hour(1));
+        assert_eq!(record, for_a_day());
     }
 
     #[test]

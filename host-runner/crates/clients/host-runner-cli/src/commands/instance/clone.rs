@@ -62,6 +62,10 @@ pub(super) async fn connect(common: &CommonArgs, args: &InstanceArgs) -> Result<
         print_notice(&format!(
             "{name} will be connected at its next start, with its other pending changes"
         ));
+    } else if connected.rehearsal.is_some() {
+        print_notice(&format!(
+            "connected {name} to the sealed network of its rehearsal"
+        ));
     } else {
         print_notice(&format!("connected {name}"));
     }

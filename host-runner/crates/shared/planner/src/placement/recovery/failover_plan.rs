@@ -112,8 +112,12 @@ impl<'a> FailureSimulator<'a> {
     ) -> T {
         let entry = self.pool.host(failure);
         let state = entry.state;
-        let running = |instance: &InstanceIndex| self.pool.instance(*instance).activity == Activity::Running;
-        let mut displaced: Vec<InstanceIndex> = entry.instances.iter().copied().filter(running).collect();
+        let must_restart = |instance: &InstanceIndex| {
+            let instance = self.pool.instance(*instance);
+            instance.activity == Activity::Running && !instance.asked.is_disposable
+        };
+        let mut displaced: Vec<InstanceIndex> =
+            entry.instances.iter().copied().filter(must_restart).collect();
         // Restore the original order and disk layout afterwards, so that results depend only on the pool.
         let saved: Vec<(InstanceIndex, Option<SavedPlacement>)> = displaced
             .iter()

@@ -45,6 +45,17 @@ fn failover_plans_share_spare_capacity() {
 }
 
 #[test]
+fn disposable_instance_takes_room_but_needs_none_elsewhere() {
+    let is_recoverable = |sizes: &[&[u32]], disposable: usize| {
+        let (mut inventory, _) = pool_with_sizes(sizes);
+        inventory.instances[disposable].needs.is_disposable = true;
+        n_plus_one(&pool_of(&inventory), &Policy::default()) == RecoveryStatus::Recoverable
+    };
+    assert!(is_recoverable(&[&[12], &[6], &[6]], 0));
+    assert!(!is_recoverable(&[&[12], &[6]], 1));
+}
+
+#[test]
 fn unrecoverable_failure_reports_stranded_instance() {
     let (_, pool) = pool_with_sizes(&[&[12], &[6], &[6]]);
     let RecoveryStatus::Stranding {
