@@ -85,7 +85,7 @@ afterEach(() => session.dispose());
 
 it('summarizes the last backups, and lists the instances with the most urgent first', async () => {
   await openPage('backed_up');
-  expect(screen.getByText('Last backups').parentElement).toHaveTextContent('1 failed3 of 4 up to date · 1 unknown');
+  expect(screen.getByText('Last backups').parentElement).toHaveTextContent('1 failed3 of 6 up to date · 1 unknown');
   expect(screen.getByText('build and wiki')).toBeVisible();
   expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent(/Backup of nvr failed on atlas.*attach the disk or mount the share/);
   expect(rowOf('Jobs', 'atlas only')).toHaveTextContent('4 on 1 hostDaily at 02:00/mnt/nas7 daily · 8 weekly');
@@ -93,6 +93,19 @@ it('summarizes the last backups, and lists the instances with the most urgent fi
   const names = within(screen.getByRole('table', { name: 'By instance' })).getAllByRole('link');
   expect(names.map(({ textContent }) => textContent)).toEqual(['nvr', 'build', 'wiki', 'git', 'files', 'mail', 'shop']);
   expect(await within(rowOf('By instance', 'nvr')).findByRole('cell', { name: '6' })).toBeVisible();
+});
+
+it('shows a stalled restore among the problems, and in the row of its host', async () => {
+  const pool = SCENES['backed_up']?.();
+  if (!pool) throw new Error('no such scene');
+  const restoring = { target: 'vault', percent: 30, problem: { code: 'backup_failed', message: 'no route', details: {} } } as const;
+  const instances = pool.instances.map((placed) =>
+    placed.instance.spec.name === 'shop' ? { ...placed, instance: { ...placed.instance, restoring } } : placed,
+  );
+  await openPage('backed_up', { pool: { ...pool, instances } });
+
+  expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent('The restore of shop is stalledThe backup cannot be read.');
+  expect(rowOf('Repositories by host', 'atlas')).toHaveTextContent('The restore of shop is stalled');
 });
 
 it('restores the instance of the clicked row from its latest restore point', async () => {

@@ -8,6 +8,7 @@ import '../features/bulk-actions/BulkActionDialog';
 import '../features/rehearsals/ExtendRehearsalDialog';
 import '../features/rehearsals/RehearseDialog';
 import './pages/InstancePage';
+import { findInstance } from '../domain/pool';
 import type { InstanceTab } from '../domain/route';
 import { initI18n } from '../i18n';
 import { fixtureId } from '../platform/testing/scenes';
@@ -88,12 +89,36 @@ it('starts from a restore point, and names a copy that has failed before it lead
   expect(form.getAllByText(/^Restore point of /)).toHaveLength(2);
   await user.click(form.getByRole('button', { name: 'Start rehearsal' }));
 
-  expect(await form.findByRole('alert')).toHaveTextContent(/Failed for db-rehearsal.*8 GiB needed/);
+  expect(await form.findByRole('alert')).toHaveTextContent(/Failed for db-rehearsal.*8 GiB needed.*a host that can read the backup/);
   const [start] = platform.commands.flatMap((command) => (command.name === 'rehearsal_start' ? [command.args] : []));
   expect(Date.now() - Date.parse(start?.as_of ?? '')).toBeGreaterThan(24 * 3_600_000);
 
   await user.click(await form.findByRole('button', { name: 'Open the copies' }));
   expect(await screen.findByRole('region', { name: 'Sealed copy of web' })).toBeVisible();
+});
+
+it('names the host that has no room for a copy, and a remedy that the dialog offers', async () => {
+  const error = { code: 'insufficient_memory', message: 'no', details: { needed_mib: 8192, free_mib: 2560 } } as const;
+  const { user } = await openPool({
+    refuse: (command) => (command.name === 'rehearsal_start' && command.args.instances.join() === DB ? error : undefined),
+  });
+  act(() => session.view.getState().openDialog({ kind: 'rehearse', ids: [WEB, DB] }));
+
+  const form = await findDialog('Rehearse');
+  await form.findByText('db-rehearsal');
+  await user.click(form.getByRole('button', { name: 'Start rehearsal' }));
+
+  expect(await form.findByRole('alert')).toHaveTextContent(/memory on atlas: 8 GiB needed.*rehearse from a restore point/);
+});
+
+it('never brings the end of a rehearsal forward', async () => {
+  const { platform } = await openPool();
+  const extend = (hours: number) => act(() => platform.call('rehearsal_extend', { rehearsal: fixtureId(5000), lifetime_s: hours * 3600 }));
+  await extend(72);
+  await extend(1);
+
+  const hoursLeft = () => (Date.parse(findInstance(session.pool.getState().pool, MAIL_COPY)?.instance.rehearsal?.expires_at ?? '') - Date.now()) / 3_600_000;
+  await waitFor(() => expect(hoursLeft()).toBeCloseTo(72, 0));
 });
 
 it('marks a copy on the map, and warns of its end until it is extended', async () => {

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import './pages/InstancePage';
 import type { Instance } from '../api/generated/contract';
 import { findFailoverCleanups } from '../domain/failoverCleanup';
+import { isResolved, type HostProblem } from '../domain/health';
 import { poolFromSnapshot } from '../domain/pool';
 import { initI18n } from '../i18n';
 import { buildInstance, buildPool, fixtureId } from '../platform/testing/scenes';
@@ -46,6 +47,21 @@ it('explains a guest that waits for its target once', async () => {
   });
   expect(card.getByText(/The guest is paused, and continues by itself/)).toBeVisible();
   expect(screen.queryByText('The guest is paused.')).toBeNull();
+});
+
+it('reports a stall while the guest waits for its data, although other data arrives', async () => {
+  const { card } = await openInstance({
+    state: 'paused',
+    failure: { code: 'restore_incomplete', message: 'the guest is paused', log: '', at: '2026-01-31T14:05:00Z' },
+    restoring: { target: 'vault', percent: 42 },
+  });
+  expect(card.getByText(/The guest is paused, and continues by itself/)).toBeVisible();
+
+  const paused = [...session.pool.getState().pool.instances.values()].flat();
+  const resumed = paused.map((instance): Instance => ({ ...instance, state: 'running' }));
+  const text = { key: 'problem.restore_stalled' } as const;
+  const problem: HostProblem = { id: 'stall', kind: 'restore_stalled', instance: fixtureId(100_001), title: text, description: text, canWait: false };
+  expect([isResolved(problem, paused), isResolved(problem, resumed)]).toEqual([false, true]);
 });
 
 it('still knows the replaced instance after its replacement was renamed', async () => {

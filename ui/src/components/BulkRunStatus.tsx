@@ -1,3 +1,4 @@
+import type { ApiError } from '../api/generated/contract';
 import { formatError } from '../domain/errors';
 import { formatList } from '../domain/format';
 import { useI18n } from '../i18n/useI18n';
@@ -6,8 +7,15 @@ import { Progress } from '../primitives/Progress';
 import type { Batch } from '../session/useBatch';
 import type { BulkRun } from '../session/useBulkRun';
 
+interface BulkRunStatusProps<Target> {
+  run: BulkRun<Target> | Batch<Target>;
+  nameOf: (target: Target) => string;
+  /** Replaces the text of an error whose usual remedy does not apply. */
+  explain?: (error: ApiError, target: Target) => string | undefined;
+}
+
 /** The progress of a bulk run or a batch, and afterwards every target that failed, grouped by error. */
-export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf }: { run: BulkRun<Target> | Batch<Target>; nameOf: (target: Target) => string }) {
+export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf, explain }: BulkRunStatusProps<Target>) {
   const i18n = useI18n();
   if (progress) {
     return (
@@ -18,7 +26,7 @@ export function BulkRunStatus<Target>({ run: { progress, failures }, nameOf }: {
   }
   const namesByError = new Map<string, string[]>();
   for (const { placed, error } of failures) {
-    const text = formatError(error, i18n);
+    const text = explain?.(error, placed) ?? formatError(error, i18n);
     namesByError.set(text, [...(namesByError.get(text) ?? []), nameOf(placed)]);
   }
   return [...namesByError].map(([text, names]) => (

@@ -7,6 +7,7 @@ import type { ProblemKind } from './manual';
 import type { Message } from './message';
 import { describeFinding } from './physicalDisks';
 import { describeConnection } from './placement';
+import { isRestoreStalled } from './restoring';
 import { LOCAL_DISK } from './storageChoice';
 
 /** A host problem that needs the user's attention. */
@@ -389,7 +390,7 @@ export function isResolved({ kind, instance: id, rehearsal }: HostProblem, insta
   if (!instance) return true;
 
   if (kind === 'instance_failed') return instance.state !== 'failed';
-  if (kind === 'restore_stalled') return instance.restoring?.problem === undefined;
+  if (kind === 'restore_stalled') return !isRestoreStalled(instance);
   return kind === 'shutdown_overdue' && instance.failure?.code !== 'shutdown_timed_out';
 }
 

@@ -48,14 +48,14 @@ export interface FailureImpact {
   readonly replicaHostId: string | undefined;
 }
 
-/** The impact of a host's failure, real or hypothetical, on each of its running instances. */
+/** The impact of a host's failure, real or hypothetical, on each of its running instances, except the disposable copies in a rehearsal. */
 export function assessFailureImpact(pool: Pool, hostId: string): readonly FailureImpact[] {
   const ha = summarizeHa(pool);
   // Automatic failover needs quorum without the failed host.
   const hasQuorum = isHostDisconnected(pool, hostId) ? ha?.state === 'ready' : ha?.toleratesFailure === true;
   const hostIdOf = (agentId: string) => findHostByAgentId(pool, agentId)?.id;
   return (pool.instances.get(hostId) ?? [])
-    .filter(({ wanted_running: shouldRun }) => shouldRun)
+    .filter(({ wanted_running: shouldRun, rehearsal }) => shouldRun && !rehearsal)
     .map((instance): FailureImpact => {
       const { spec } = instance;
       const isStateful = spec.placement?.keeps_data === true;

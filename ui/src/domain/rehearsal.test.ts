@@ -1,3 +1,4 @@
+// @vitest-environment jsdom
 import { expect, it } from 'vitest';
 
 import type { ApiError, HostInfo, PoolHost } from '../api/generated/contract';
@@ -9,6 +10,7 @@ import { listBackupCoverage } from './backupCoverage';
 import { jobCovers } from './backupJobs';
 import { describeError } from './errors';
 import { migrationDisabledReason, replicationDisabledReason } from './migration';
+import { assessFailureImpact } from './plans';
 import { findInstance, listDuplicateNotes, listGroups, listUnreplicatedInstances, poolFromSnapshot, type Pool } from './pool';
 import { poolMoveDisabledReason } from './pools';
 import { editPortsDisabledReason } from './ports';
@@ -76,6 +78,7 @@ it('counts no copy among the instances that need protection', () => {
   ];
 
   for (const list of lists) expect(list.map(({ spec }) => spec.name)).toEqual(['web', 'db', 'mail']);
+  expect(assessFailureImpact(pool, host.id).map((impact) => impact.instance.id)).toEqual([MAIL]);
   expect(jobCovers({ target: { folder: '/mnt' }, selection: { instances: [MAIL_COPY], groups: [] } }, host, instance)).toBe(false);
 });
 
@@ -105,7 +108,7 @@ it('offers the readable restore points of the ticked instances, and deleted inst
   expect([WEB, DELETED, fixtureId(8)].map((id) => names.get(id))).toEqual(['web', 'shop', undefined]);
 });
 
-it('offers no extension that would end a rehearsal sooner', () => {
+it('offers no extension that would change nothing, unless no other is left', () => {
   const pool = buildScene();
   const { rehearsal = '', expires_at: expiresAt = '' } = locate(pool, MAIL_COPY).instance.rehearsal ?? {};
   const offeredHours = (hoursLeft: number) =>

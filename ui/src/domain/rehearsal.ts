@@ -1,6 +1,6 @@
 // Rehearsals: what can be copied and from when, what a copy cannot do, and how long the copies last.
 
-import type { Instance, PoolHost, RehearsalCopy, RestorePoint } from '../api/generated/contract';
+import type { ApiError, Instance, PoolHost, RehearsalCopy, RestorePoint } from '../api/generated/contract';
 import { canRehearse } from './agentRevision';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
@@ -56,6 +56,18 @@ function unfitHostReason(host: PoolHost): Message | undefined {
   return host.host?.network === 'pool' ? undefined : { key: 'rehearsal.blocked.user_mode', values: { host: host.name } };
 }
 
+/**
+ * Explains that a copy does not fit, without the usual advice to choose another host, which a rehearsal does not offer.
+ * `host` has the original of a copy of the present state. It is undefined for a restore point, whose host the agents choose.
+ */
+export function describeShortage({ code, details }: ApiError, host: string | undefined): Message | undefined {
+  const { needed_mib: needed, free_mib: free } = details;
+  const isShortage = code === 'insufficient_memory' || code === 'insufficient_disk';
+  if (!isShortage || typeof needed !== 'number' || typeof free !== 'number') return undefined;
+
+  return host === undefined ? { key: `rehearsal.${code}.point`, values: { needed, free } } : { key: `rehearsal.${code}`, values: { needed, free, host } };
+}
+
 /** Maps the IDs of the instances that the pool has, or has restore points of, to their names. */
 export function listOriginals(pool: Pick<Pool, 'instances'>, points: readonly ListedPoint[]): ReadonlyMap<string, string> {
   const names = new Map([...pool.instances.values()].flat().map(({ id, spec }) => [id, spec.name]));
@@ -81,8 +93,13 @@ export function listCopies(pool: Pick<Pool, 'instances'>, rehearsal: string): re
   return [...pool.instances.values()].flat().filter(isCopy);
 }
 
-/** Lists the lifetimes that would extend `copies`. A lifetime counts from now, so a short one could bring the end forward. */
+/** Returns when the first of `copies` expires. */
+export function findEndMs(copies: readonly CopyInstance[]): number | undefined {
+  return copies.length === 0 ? undefined : Math.min(...copies.map(({ rehearsal }) => Date.parse(rehearsal.expires_at)));
+}
+
+/** Lists the lifetimes that would extend `copies`, or else the longest. A lifetime counts from now, and one that ends sooner changes nothing. */
 export function listExtensions(copies: readonly CopyInstance[], nowMs: number): readonly number[] {
-  const endMs = Math.min(...copies.map(({ rehearsal }) => Date.parse(rehearsal.expires_at)));
+  const endMs = findEndMs(copies) ?? nowMs;
   return LIFETIMES_S.filter((seconds) => seconds === LIFETIME_S_MAX || nowMs + seconds * 1000 > endMs);
 }

@@ -7,6 +7,17 @@ export function describeRestoreProgress({ percent }: RestoreStatus, locale: stri
   return percent === undefined ? { key: 'restoring.opening' } : { key: 'restoring.progress', values: { share: formatPercent(percent / 100, locale) } };
 }
 
+/** Says what a stalled restore means for the guest. Undefined unless the instance's restore is stalled. */
+export function describeRestoreStall({ restoring, state, failure }: Pick<Instance, 'restoring' | 'state' | 'failure'>): Message | undefined {
+  // Other data may arrive, which clears the restore's problem, while the guest still waits for its own.
+  if (state === 'paused' && failure?.code === 'restore_incomplete') return { key: 'restoring.stalled.paused' };
+  return restoring?.problem && { key: 'restoring.stalled' };
+}
+
+export function isRestoreStalled(instance: Instance): boolean {
+  return describeRestoreStall(instance) !== undefined;
+}
+
 /** Returns why an instance's disks cannot be copied or changed now: a restore or a disk move has them to itself. */
 export function disksReservedReason({ restoring, disk_move: diskMove }: Pick<Instance, 'restoring' | 'disk_move'>): Message | undefined {
   if (restoring) return { key: 'error.restore_incomplete' };

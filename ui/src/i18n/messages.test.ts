@@ -37,6 +37,11 @@ describe('message catalogues', () => {
     }
   });
 
+  // Chinese has no singular form, so its `_other` is also said about one instance.
+  it('do not say “these instances” in Chinese where there may be one', () => {
+    expect(Object.entries(zhCN).filter(([key, text]) => key.endsWith('_other') && text.includes('这些实例'))).toEqual([]);
+  });
+
   it('have no empty message', () => {
     for (const [key, text] of [...Object.entries(en), ...Object.entries(zhCN)]) expect(text.trim(), key).not.toBe('');
   });

@@ -7,6 +7,8 @@ import { summarizeLock } from '../../domain/backupLocks';
 import { listBackupHosts } from '../../domain/backups';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { describeError } from '../../domain/errors';
+import { NO_INSTANCES } from '../../domain/pool';
+import { describeRestoreStall } from '../../domain/restoring';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, Item, Items } from '../../primitives/Page';
@@ -111,10 +113,22 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
     return (status?.remote_targets ?? []).flatMap(item);
   };
 
+  const listStalledRestores = (hostId: string): readonly ReactNode[] =>
+    (pool.instances.get(hostId) ?? NO_INSTANCES).flatMap((instance) => {
+      const stall = describeRestoreStall(instance);
+      if (!stall) return [];
+      return [
+        <Item key={`${hostId} stall ${instance.id}`} icon="warning" tone="warn" title={i18n.t('problem.restore_stalled', { name: instance.spec.name })}>
+          {i18n.format(stall)}
+        </Item>,
+      ];
+    });
+
   const problems = hosts.flatMap((host) => {
     const report = reports.get(host.id);
     return report
       ? [
+          ...listStalledRestores(host.id),
           ...listJobProblems(host, report),
           ...listProblems(host.id, namer.within(host), report),
           ...listOffsiteProblems(host.id, namer.within(host), report),

@@ -22,7 +22,10 @@ export function BackupTiles({ coverage, reports, restorePoints }: BackupTilesPro
   const lacksBackup = (entry: BackupCoverage) => isNotBackedUp(entry, restorePoints.byInstance.has(entry.instance.id));
   const unprotectedNames = coverage.filter(lacksBackup).map(({ instance }) => instance.spec.name);
   const unknownNote = summary.unknown > 0 ? i18n.t('backups.summary.unknown', { number: summary.unknown }) : undefined;
-  const ratio = summary.scheduled > 0 ? i18n.t('backups.summary.ratio', { succeeded: summary.succeeded, total: summary.scheduled }) : undefined;
+
+  // The total includes the instances without a job, because the next tile counts them too.
+  const total = summary.scheduled + summary.unprotected;
+  const ratio = summary.scheduled > 0 ? i18n.t('backups.summary.ratio', { succeeded: summary.succeeded, total }) : undefined;
   return (
     <Tiles>
       <Tile label={i18n.t('backups.tile.last')} detail={[ratio, unknownNote].filter(Boolean).join(' · ')}>

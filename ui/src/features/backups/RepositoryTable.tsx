@@ -5,6 +5,7 @@ import { summarizeBackups, type BackupCoverage, type BackupReport, type BackupRe
 import { backupTargetOf, chooseRestoreHost, formatBackupTarget, listBackupHosts, listRepositories } from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatAge } from '../../domain/format';
+import { isRestoreStalled } from '../../domain/restoring';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton } from '../../primitives/MenuButton';
@@ -73,10 +74,12 @@ function describeWork({ name, is_restore: isRestore }: BackupProgress, i18n: I18
 
 function HostResult({ row: { host, report, summary } }: { row: HostRow }) {
   const i18n = useI18n();
+  const stalledName = useSession().pool((state) => state.pool.instances.get(host.id)?.find(isRestoreStalled)?.spec.name);
   if (host.link.state !== 'connected') return <Status tone="warn">{i18n.t('backups.host.unreachable')}</Status>;
   if (!report) return <Status tone="plain">{i18n.t('backups.state.loading')}</Status>;
   const { status } = report;
   if (!status) return <Status tone="warn">{i18n.t('backups.state.unknown')}</Status>;
+  if (stalledName !== undefined) return <Status tone="warn">{i18n.t('problem.restore_stalled', { name: stalledName })}</Status>;
   if (status.work) return <WorkStatus work={status.work} text={describeWork(status.work, i18n)} />;
   if (status.settings_problem) return <Status tone="no">{i18n.t('backups.host.suspended')}</Status>;
   if (summary.scheduled === 0 && !backupTargetOf(status))

@@ -17,7 +17,7 @@ import { findInstance, largestInstanceCount, listDuplicateNotes } from '../../do
 import { layoutGhosts, layoutTank, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { sealedReason } from '../../domain/rehearsal';
-import { describeRestoreProgress } from '../../domain/restoring';
+import { describeRestoreProgress, isRestoreStalled } from '../../domain/restoring';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
@@ -286,7 +286,7 @@ const InstanceBlock = memo(function InstanceBlock(props: InstanceBlockProps) {
       {used !== undefined && fitsLabel && (
         <i className={styles.used} data-borrowing={used > reserved} style={{ scale: `${String(Math.min(1, used / reserved))} 1` }} />
       )}
-      {(phase === 'failed' || shownPhase !== phase || stranded || instance.restoring?.problem) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
+      {(phase === 'failed' || shownPhase !== phase || stranded || isRestoreStalled(instance)) && <Icon name="warning" size={fitsLabel ? 14 : 10} />}
       {load && !stranded && fitsLabel && width >= LOAD_INDICATOR_MIN_WIDTH_PX && <LoadIndicator load={load} />}
     </button>
   );

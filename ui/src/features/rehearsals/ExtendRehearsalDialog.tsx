@@ -1,7 +1,7 @@
 import { useState } from 'react';
 
 import { formatNameList } from '../../domain/displayNames';
-import { DEFAULT_LIFETIME_S, listCopies, listExtensions } from '../../domain/rehearsal';
+import { DEFAULT_LIFETIME_S, findEndMs, listCopies, listExtensions } from '../../domain/rehearsal';
 import { useI18n } from '../../i18n/useI18n';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
@@ -34,7 +34,7 @@ export function ExtendRehearsalDialog({ rehearsal }: { rehearsal: string }) {
         if (disabledReason === undefined && !isBusy) void extend();
       }}
     >
-      <LifetimeField choices={choices} seconds={lifetime} onSeconds={setLifetime} />
+      <LifetimeField choices={choices} seconds={lifetime} endMs={findEndMs(copies)} onSeconds={setLifetime} />
     </FormDialog>
   );
 }

@@ -7,11 +7,13 @@ interface LifetimeFieldProps {
   /** In seconds. */
   choices: readonly number[];
   seconds: number;
+  /** The present end of a running rehearsal, which no choice brings forward. */
+  endMs?: number | undefined;
   onSeconds: (seconds: number) => void;
 }
 
 /** Chooses how long a rehearsal lasts from now, and says when that ends. */
-export function LifetimeField({ choices, seconds, onSeconds }: LifetimeFieldProps) {
+export function LifetimeField({ choices, seconds, endMs = 0, onSeconds }: LifetimeFieldProps) {
   const i18n = useI18n();
   const now = useNow(60_000);
 
@@ -22,7 +24,7 @@ export function LifetimeField({ choices, seconds, onSeconds }: LifetimeFieldProp
       value={String(seconds)}
       options={choices.map((choice) => ({ value: String(choice), label: labelOf(choice / 3600) }))}
       onValue={(value) => onSeconds(Number(value))}
-      hint={i18n.t('rehearsal.lifetime.hint', { time: formatDateTime(new Date(now + seconds * 1000), i18n.locale) })}
+      hint={i18n.t('rehearsal.lifetime.hint', { time: formatDateTime(new Date(Math.max(endMs, now + seconds * 1000)), i18n.locale) })}
     />
   );
 }

@@ -2,13 +2,14 @@
 
 import { useEffect, useState } from 'react';
 
-import type { RehearsalPreviewCopy } from '../../api/generated/contract';
+import type { ApiError, RehearsalPreviewCopy } from '../../api/generated/contract';
 import { BatchControls } from '../../components/BatchControls';
 import { BulkRunStatus } from '../../components/BulkRunStatus';
+import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
 import { findInstance, type Pool } from '../../domain/pool';
-import { DEFAULT_LIFETIME_S, LIFETIMES_S, listCopies, rehearseDisabledReason } from '../../domain/rehearsal';
+import { DEFAULT_LIFETIME_S, describeShortage, LIFETIMES_S, listCopies, rehearseDisabledReason } from '../../domain/rehearsal';
 import { useI18n } from '../../i18n/useI18n';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Fact, Facts, Notice, Section } from '../../primitives/Panel';
@@ -85,6 +86,12 @@ export function RehearseDialog({ ids, point }: RehearseDialogProps) {
     else if (!hasFailures) session.toasts.getState().show({ kind: 'said', message: { key: 'rehearsal.started' } });
   };
 
+  const explainFailure = (error: ApiError, { original, data_at: dataAt }: RehearsalPreviewCopy) => {
+    const copyHost = dataAt === null ? findInstance(pool, original)?.host : undefined;
+    const shortage = describeShortage(error, copyHost && createHostNamer(i18n).within(copyHost));
+    return shortage && i18n.format(shortage);
+  };
+
   const isAsking = !batch.progress && !started;
   const isBusy = batch.progress !== undefined || (started !== undefined && copyId === undefined);
   const blocker = source.instances.map((id) => rehearseDisabledReason(pool, id, source.asOf === null ? 'now' : 'restore_point')).find(Boolean);
@@ -104,7 +111,7 @@ export function RehearseDialog({ ids, point }: RehearseDialogProps) {
       note={
         <>
           {isAsking && problem !== undefined && <Notice tone="warn">{problem}</Notice>}
-          <BulkRunStatus run={batch} nameOf={nameOf} />
+          <BulkRunStatus run={batch} nameOf={nameOf} explain={explainFailure} />
           <BatchControls batch={batch} />
           {/* A second start would be another rehearsal, with a network of its own. */}
           {started?.hasFailures && <p>{i18n.t('rehearsal.partial')}</p>}

@@ -22,6 +22,12 @@ export const rehearsals = {
   'rehearsal.start': 'Start rehearsal',
   'rehearsal.started': 'The rehearsal has started.',
   'rehearsal.partial': 'The other copies have started. To have all of them in one network, discard the rehearsal and start it again.',
+  'rehearsal.insufficient_memory':
+    'Not enough memory on {{host}}: {{needed, mib}} needed, {{free, mib}} free. Free memory there, or rehearse from a restore point, which can run on any host.',
+  'rehearsal.insufficient_memory.point': 'Not enough memory: {{needed, mib}} needed, {{free, mib}} free. Free memory on a host that can read the backup.',
+  'rehearsal.insufficient_disk':
+    'Not enough disk space on {{host}}: {{needed, mib}} needed, {{free, mib}} free. Free space there, or rehearse from a restore point, which can run on any host.',
+  'rehearsal.insufficient_disk.point': 'Not enough disk space: {{needed, mib}} needed, {{free, mib}} free. Free space on a host that can read the backup.',
   'rehearsal.show': 'Open the copies',
   'rehearsal.blocked.copy': 'The instance is itself a copy in a rehearsal.',
   'rehearsal.blocked.deleted': 'A deleted instance needs a restore point.',
@@ -42,7 +48,7 @@ export const rehearsals = {
   'rehearsal.unprotected': 'A copy in a rehearsal is temporary, and has no backups, replica or HA. To keep its data, clone it.',
   'rehearsal.extend': 'Extend',
   'rehearsal.extend.title': 'Extend rehearsal',
-  'rehearsal.extend.line': 'Keeps {{names}} for longer, counted from now.',
+  'rehearsal.extend.line': 'Keeps {{names}} for the chosen time from now. The rehearsal never ends sooner than it would have.',
   'rehearsal.extended': 'The rehearsal is extended.',
   'rehearsal.gone': 'The rehearsal has expired or was discarded.',
   'rehearsal.discard': 'Discard rehearsal…',

@@ -25,6 +25,12 @@ export const rehearsals: InWords<typeof english> = {
   'rehearsal.start': '开始演练',
   'rehearsal.started': '演练已开始。',
   'rehearsal.partial': '其余演练副本已启动。若要让所有演练副本处于同一网络，请丢弃此演练后重新开始。',
+  'rehearsal.insufficient_memory':
+    '{{host}} 内存不足：需要 {{needed, mib}}，可用 {{free, mib}}。请释放该主机的内存，或改用还原点演练，其副本可在任意主机上运行。',
+  'rehearsal.insufficient_memory.point': '内存不足：需要 {{needed, mib}}，可用 {{free, mib}}。请在能读取该备份的主机上释放内存。',
+  'rehearsal.insufficient_disk':
+    '{{host}} 磁盘空间不足：需要 {{needed, mib}}，可用 {{free, mib}}。请释放该主机的空间，或改用还原点演练，其副本可在任意主机上运行。',
+  'rehearsal.insufficient_disk.point': '磁盘空间不足：需要 {{needed, mib}}，可用 {{free, mib}}。请在能读取该备份的主机上释放空间。',
   'rehearsal.show': '打开演练副本',
   'rehearsal.blocked.copy': '此实例本身就是演练副本。',
   'rehearsal.blocked.deleted': '已删除的实例需要选择还原点。',
@@ -45,7 +51,7 @@ export const rehearsals: InWords<typeof english> = {
   'rehearsal.unprotected': '演练副本是临时的，不参与备份、复制和高可用。如需保留其数据，请克隆它。',
   'rehearsal.extend': '延长',
   'rehearsal.extend.title': '延长演练',
-  'rehearsal.extend.line': '从现在起重新计算 {{names}} 的保留时长。',
+  'rehearsal.extend.line': '从现在起按所选时长保留 {{names}}。到期时间不会因此提前。',
   'rehearsal.extended': '演练已延长。',
   'rehearsal.gone': '此演练已到期或已被丢弃。',
   'rehearsal.discard': '丢弃演练…',

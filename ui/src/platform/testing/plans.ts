@@ -66,7 +66,9 @@ function evacuateHost(hostId: string, request: PlanRequest, pool: PoolSnapshot):
   for (const placement of pool.instances.filter(
     (candidate) => candidate.machine === hostId && usesMemory(candidate) && !excluded.includes(candidate.instance.id),
   )) {
-    const { id, spec } = placement.instance;
+    const { id, spec, rehearsal } = placement.instance;
+    if (rehearsal && request.ask === 'failure') continue;
+
     const [to, freeMib] = [...freeMemory].sort((a, b) => b[1] - a[1])[0] ?? ['', 0];
     if (spec.memory_mib > freeMib) {
       const refusals = to === '' ? [] : [{ reason: 'insufficient_memory', needed_mib: spec.memory_mib, free_mib: freeMib } as const];

@@ -64,7 +64,8 @@ export class ScriptedRehearsals {
     const extension = { expires_at: secondsFromNow(seconds), is_expiring: false };
     const instances = this.backend.pool().instances.flatMap(({ machine, instance }) => {
       const mark = instance.rehearsal;
-      return mark?.rehearsal === rehearsal ? [{ machine, instance: { ...instance, rehearsal: { ...mark, ...extension } } }] : [];
+      const isExtended = mark?.rehearsal === rehearsal && Date.parse(mark.expires_at) < Date.parse(extension.expires_at);
+      return isExtended ? [{ machine, instance: { ...instance, rehearsal: { ...mark, ...extension } } }] : [];
     });
 
     this.backend.update({ instances });
