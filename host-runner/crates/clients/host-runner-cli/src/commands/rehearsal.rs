@@ -48,10 +48,15 @@ pub async fn run(common: &CommonArgs, command: RehearsalCommand) -> Result<ExitC
                 lifetime_s: lifetime.seconds(),
             };
             let (entry, id, copies) = Box::pin(locate(common, &rehearsal)).await?;
+
+            // A host that fails must not cost the others their copies.
+            let mut outcome = Ok(());
             for Located { agent, .. } in &copies {
                 let extended = agent.client.extend_rehearsal(&agent.context, id, &request).await;
-                extended.map_err(|err| agent.wrap_error(err))?;
+                outcome = outcome.and(extended.map_err(|err| agent.wrap_error(err)));
             }
+            outcome?;
+
             print_members(&members_of(&entry, id).await?, JsonArgs { json: false })?;
         }
         RehearsalCommand::Discard {
