@@ -27,7 +27,7 @@ struct Scene {
 impl Scene {
     async fn start() -> Self {
         let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-        let state_dir = agent.state_dir().to_owned();
+        let state_dir = agent.state_dir().clone();
         Self::start_on(agent, state_dir).await
     }
 
