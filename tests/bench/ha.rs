@@ -60,10 +60,12 @@ const FAILURE_ROUNDS: u64 = 5;
 const WRITE_ROUNDS: u64 = 9;
 
 /// The measurements, each named after its main figure.
-const MEASUREMENTS: [&str; 9] = [
+const MEASUREMENTS: [&str; 11] = [
     "agent_idle_cpu_percent",
     "failover_s",
     "failover_fast_s",
+    "shared_storage_failover_s",
+    "dead_disk_failover_s",
     "sync_stall_s",
     "sync_write_vs_qemu_mirror",
     "double_runs",
@@ -84,6 +86,8 @@ async fn main() {
             "agent_idle_cpu_percent" => report_idle_cpu().await,
             "failover_s" => report_failover_time("failover", false).await,
             "failover_fast_s" => report_failover_time("failover_fast", true).await,
+            "shared_storage_failover_s" => report_median(name, time_shared_storage_failover).await,
+            "dead_disk_failover_s" => report_median(name, time_dead_disk_failover).await,
             "sync_stall_s" => report_stall().await,
             "sync_write_vs_qemu_mirror" => report_write_cost().await,
             "double_runs" => report_double_runs("", false).await,
@@ -127,6 +131,38 @@ async fn report_failover_time(figure: &str, is_fast: bool) {
     let (median, worst) = median_and_worst(seconds);
     println!("bench {figure}_s {median:.1} s");
     println!("bench {figure}_worst_s {worst:.1} s");
+}
+
+async fn report_median(figure: &str, measure: impl AsyncFn() -> Duration) {
+    let mut seconds = Vec::new();
+    for round in 0..env_number("ROUNDS", FAILURE_ROUNDS) {
+        let duration = Box::pin(measure()).await;
+        eprintln!("round {round}: failover took {duration:.1?}");
+        seconds.push(duration.as_secs_f64());
+    }
+    println!("bench {figure} {:.1} s", median_and_worst(seconds).0);
+}
+
+async fn time_shared_storage_failover() -> Duration {
+    let mut pool = LedgerPool::start().await;
+    let (ledger, _nas, standby) = pool.create_shared_ledger("ledger").await;
+    vary_failure_time().await;
+
+    let failed_at = Instant::now();
+    pool.fail_over(ledger.id, OWNER, standby).await;
+    failed_at.elapsed()
+}
+
+async fn time_dead_disk_failover() -> Duration {
+    let pool = LedgerPool::start().await;
+    let ledger = pool.create_ledger_on_own_disk("ledger").await;
+    vary_failure_time().await;
+
+    // The guest writes without a pause, so its next write fails.
+    let failed_at = Instant::now();
+    pool.kill_disk();
+    pool.wait_for_failover(ledger.id, OWNER, REPLICA).await;
+    failed_at.elapsed()
 }
 
 /// Prints the longest time for which a guest's write was held when its replica's host lost power.

@@ -84,6 +84,7 @@ mod ssh_session;
 mod stack_guests;
 mod stack_scripts;
 mod stacks;
+mod storage_failover;
 mod sync_replication;
 mod systemd_host;
 mod tasks;

@@ -16,7 +16,6 @@ use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{PathId, PathText, RawBody};
 use super::peer_json::parse_from_peer;
-use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -83,8 +82,7 @@ async fn reachable_replicas(api: &ApiState) -> Vec<(Uuid, StoredReplica)> {
     });
     let mut by_host: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
 
-    let store = api.replication.replicas.clone();
-    let own = spawn_blocking_thread(move || store.list()).await;
+    let own = api.replication.list_replicas().await;
     by_host.push((api.replication.host_id(), own.unwrap_or_default()));
 
     by_host

@@ -84,14 +84,10 @@ pub async fn cancel_migration(State(api): State<ApiState>, PathId(id): PathId) -
 }
 
 pub async fn list(State(api): State<ApiState>) -> Result<Json<Vec<StoredReplica>>, ErrorResponse> {
-    let replicas = run_detached(&api, |replication| async move {
-        let list = move || {
-            let mut replicas = replication.replicas.list();
-            replicas.retain(|replica| !replication.is_arriving(replica.id));
-            replicas
-        };
-        Ok(crate::sys::blocking::spawn_blocking_thread(list).await?)
-    });
+    let replicas = run_detached(
+        &api,
+        |replication| async move { replication.list_replicas().await },
+    );
     Ok(Json(replicas.await?))
 }
 

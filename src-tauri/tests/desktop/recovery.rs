@@ -425,6 +425,7 @@ fn replica_starts_without_disk_space_to_grow() {
             storages: Vec::new(),
             is_stopped: false,
             is_deleted: false,
+            is_shared: false,
             id: instance.id,
             spec: instance.spec.clone(),
             from: agent_id(0),
@@ -604,6 +605,17 @@ fn disks_on_shared_storage_survive_without_a_replica() {
         host.usage.storages = vec![nas(1)];
     }
 
+    let (outcome, loss, gap, _) = predict(&hosts, instance.clone());
+    assert_eq!(
+        (outcome, loss, gap),
+        (
+            Outcome::ManualFailover { host: hosts[1].id },
+            DataLoss::Nothing,
+            Some(Gap::HaDisabled)
+        )
+    );
+
+    hosts[1].usage.memory_free_mib = Mib(64);
     let (outcome, loss, ..) = predict(&hosts, instance.clone());
     assert_eq!((outcome, loss), (Outcome::Down, DataLoss::KeptOnSharedStorage));
 

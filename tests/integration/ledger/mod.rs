@@ -10,13 +10,16 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use api::client::GuestStream;
-use api::{DiskSpec, Instance, Mib, REPLICATION_SYNCHRONOUS, ReplicationConfig, RunState, SyncState};
+use api::{
+    AddStorage, DiskSpec, Instance, Mib, REPLICATION_SYNCHRONOUS, ReplicationConfig, RunState, SyncState,
+};
 use support::{AgentOptions, TestHost, run, wait_until_async};
+use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use uuid::Uuid;
 
 use self::report::{Line, Record, Report};
-use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
+use crate::agent_host::{AgentHost, BOOT_TIMEOUT, add_shared_storage};
 use crate::boot_sector;
 use crate::chaos::faults::{Fault, FillableDisk};
 use crate::failover::form_ha_pool;
@@ -162,6 +165,44 @@ impl LedgerPool {
         ledger
     }
 
+    /// Creates a ledger on a storage that all hosts share, and waits until HA has protected it unasked. Also returns
+    /// the storage's directory, and the host that stands by.
+    pub async fn create_shared_ledger(&self, name: &str) -> (Ledger, TempDir, usize) {
+        let (nas, storage) = add_shared_storage(&self.hosts.each_ref()).await;
+        let ledger = self.create_ledger(name, 2, Some(&storage)).await;
+
+        let replication = self.wait_until_protected(OWNER, ledger).await.copy;
+        let standby = replication.expect("the instance is replicated").machine;
+        let standby = self.host_ids.iter().position(|host| *host == standby);
+        (ledger, nas, standby.expect("a host of the pool stands by"))
+    }
+
+    /// Creates a ledger with a synchronous replica, on a disk of its own that [`kill_disk`](Self::kill_disk) can fail.
+    pub async fn create_ledger_on_own_disk(&self, name: &str) -> Ledger {
+        const MOUNT: &str = "mount -t tmpfs -o mode=755 disks /mnt; cd /mnt; mkdir ssd
+truncate -s 8G disk; mkfs.ext4 -q disk; mount -o loop disk ssd";
+        let owner = &self.hosts[OWNER];
+        owner.exec("sh", &["-ec", MOUNT]);
+        let request = AddStorage {
+            path: "/mnt/ssd".to_owned(),
+            name: Some("ssd".to_owned()),
+        };
+        let added = owner.client.add_storage(&owner.context, &request).await;
+        added.expect("storage is added");
+
+        let ledger = self.create_ledger(name, 1, Some("ssd")).await;
+        self.protect(ledger.id, REPLICATION_SYNCHRONOUS).await;
+        self.wait_until_protected(OWNER, ledger).await;
+        ledger
+    }
+
+    /// Makes every further request to that disk fail.
+    pub fn kill_disk(&self) {
+        const SHRINK: &str =
+            r#"truncate -s 0 /mnt/disk; losetup --set-capacity "$(findmnt -no SOURCE /mnt/ssd)""#;
+        self.hosts[OWNER].exec("sh", &["-ec", SHRINK]);
+    }
+
     /// Enables replication with HA from [`OWNER`] to [`REPLICA`], and waits until a failover is possible.
     pub async fn protect(&self, id: Uuid, every_minutes: u32) {
         self.enable_replication(id, every_minutes).await;
@@ -269,6 +310,11 @@ impl LedgerPool {
     /// Cuts the power of `from`, and waits until HA runs the instance on `to`.
     pub async fn fail_over(&mut self, id: Uuid, from: usize, to: usize) -> Instance {
         Fault::PowerLoss.inject(&mut self.hosts[from]);
+        self.wait_for_failover(id, from, to).await
+    }
+
+    /// Waits until `to` runs the instance in place of `from`.
+    pub async fn wait_for_failover(&self, id: Uuid, from: usize, to: usize) -> Instance {
         let has_failed_over = |instance: &Instance| {
             let from_host = instance.recovered.as_ref().map(|recovered| recovered.from);
             instance.state == RunState::Running && from_host == Some(self.host_ids[from])

@@ -112,7 +112,7 @@ it('asks before removing a host and explains what happens to its instances', asy
   expect(dialog).toHaveTextContent('the pool loses whatever exists only there');
   expect(dialog).toHaveTextContent('web and files are on this host');
   expect(dialog).not.toHaveTextContent(/Nothing on the host|unchanged/);
-  expect(dialog).toHaveTextContent('1 instance can fail over to its replica on another host. Do that first');
+  expect(dialog).toHaveTextContent('1 instance can fail over to another host. Do that first');
   expect(dialog).toHaveTextContent('could run twice');
   expect(dialog).toHaveTextContent('The host leaves the cluster network.');
   expect(dialog).not.toHaveTextContent('the virtual IP');

@@ -158,6 +158,10 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
     }
     case 'disk_failing':
       return describeFailingDisk(problem, locale);
+    case 'storage_failover': {
+      const values = { name: problem.name, host: problem.host };
+      return createProblem(`${kind} ${problem.id}`, { key: 'problem.storage_failover', values }, { key: 'problem.storage_failover.line', values });
+    }
     case 'instance_io_errors':
       return {
         ...createProblem(

@@ -104,6 +104,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   disk_filling: 'storage.html#see-what-uses-the-space',
   array_degraded: 'troubleshooting.html#health-problems',
   disk_failing: 'storage.html#evacuate-a-disk',
+  storage_failover: 'high-availability.html#when-a-disk-dies',
   instance_io_errors: 'storage.html#check-a-disks-health',
   interface_hung: 'troubleshooting.html#health-problems',
   filesystem_damaged: 'troubleshooting.html#health-problems',

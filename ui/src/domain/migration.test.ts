@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import type { Instance, PoolHost, Storage } from '../api/generated/contract';
 import { buildInstance, SCENES } from '../platform/testing/scenes';
 import { summarizeHa } from './highAvailability';
 import { placeReplicas, partitionByRecoverability, estimateDowntimeMs, migrationRestartReason, migrationDisabledReason, listDestinations } from './migration';
@@ -162,6 +163,25 @@ it('recovers only instances that have a complete replica on a connected host', (
   const { recoverable, unrecoverable } = partitionByRecoverability(pool, hostNamed('atlas').id);
   expect(recoverable.map(({ spec }) => spec.name)).toEqual(['web']);
   expect(unrecoverable.map(({ spec }) => spec.name)).toEqual(['files']);
+});
+
+it.each([
+  { kind: 'nfs', state: 'ready', isRecoverable: true },
+  { kind: 'nfs', state: 'lost', isRecoverable: false },
+  { kind: 'ceph', state: 'ready', isRecoverable: false },
+] as const)('recovers an instance without a replica from a $kind storage that is $state elsewhere: $isRecoverable', ({ kind, state, isRecoverable }) => {
+  const failed = hostNamed('atlas');
+  const withNas = (host: PoolHost, nasState: Storage['state']) => {
+    const nas = { id: 'nas', name: 'nas', path: '/nas', kind, state: nasState, total_mib: 1, available_mib: 1, free_mib: 1, promised_mib: 0 };
+    return { ...host, usage: host.usage && { ...host.usage, storages: [nas] } };
+  };
+  const onNas = (instance: Instance) => ({ ...instance, spec: { ...instance.spec, disks: instance.spec.disks.map((disk) => ({ ...disk, storage: 'nas' })) } });
+
+  const hosts = new Map(pool.hosts).set(failed.id, withNas(failed, 'ready')).set(hostNamed('borea').id, withNas(hostNamed('borea'), state));
+  const instances = new Map(pool.instances).set(failed.id, (pool.instances.get(failed.id) ?? []).map(onNas));
+
+  const { recoverable } = partitionByRecoverability({ ...pool, hosts, instances }, failed.id);
+  expect(recoverable.some(({ spec }) => spec.name === 'files')).toBe(isRecoverable);
 });
 
 it('migrates live between CPUs of one vendor if the destination supports the named model', () => {

@@ -10,9 +10,10 @@ import { describeMissingClusterNetwork } from './clusterNetwork';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
 import { sealedReason } from './rehearsal';
-import { completeReplica } from './replicas';
+import { completeReplica, needsReplica } from './replicas';
 import { disksReservedReason } from './restoring';
 import { listStorageRooms } from './storageChoice';
+import { listStoragePools } from './storagePools';
 import { SYNCHRONOUS_INTERVAL, synchronousDisabledReason } from './synchronousReplication';
 
 /** Selectable replication intervals. */
@@ -218,16 +219,33 @@ export function announcedRestart(pool: Pool, instanceId: string, destinationId: 
   return found && destination && migrationRestartReason(found.instance, found.host, destination) ? { allow_restart: true } : {};
 }
 
-/** Splits a failed host's instances with disks by whether they can start from a replica on another host. */
+/** Whether a connected host could start an instance of a failed one from its own disks. Those on Ceph need a replica. */
+export function canTakeOverDisks(pool: Pool, instance: Instance, failed: PoolHost): boolean {
+  const storages = instance.spec.disks.map((disk) => listStoragePools(failed).find(({ name, kind }) => name === disk.storage && kind !== 'ceph'));
+  const reachesAll = (host: PoolHost) =>
+    storages.every((storage) => listStoragePools(host).some(({ id, state }) => id === storage?.id && state === 'ready'));
+  const hasOwnData = needsReplica(instance) || instance.spec.placement?.keeps_data === true;
+
+  return hasOwnData && [...pool.hosts.values()].some((host) => host.id !== failed.id && host.link.state === 'connected' && reachesAll(host));
+}
+
+/** Splits a failed host's instances with disks by whether another host can start them, from a replica or shared storage. */
 export function partitionByRecoverability(
   pool: Pool,
   hostId: string,
 ): { readonly recoverable: readonly Instance[]; readonly unrecoverable: readonly Instance[] } {
+  const failed = pool.hosts.get(hostId);
   const withDisks = (pool.instances.get(hostId) ?? []).filter(({ spec }) => spec.disks.length > 0);
   const isRecoverable = (instance: Instance) => {
-    const replica = completeReplica(instance);
-    const replicaHost = replica && findHostByAgentId(pool, replica.machine);
-    return findInstance(pool, instance.id) !== undefined && replicaHost?.link.state === 'connected';
+    const hasCopy = findReplicaHost(pool, instance) !== undefined || (failed !== undefined && canTakeOverDisks(pool, instance, failed));
+    return findInstance(pool, instance.id) !== undefined && hasCopy;
   };
   return { recoverable: withDisks.filter(isRecoverable), unrecoverable: withDisks.filter((instance) => !isRecoverable(instance)) };
+}
+
+/** The host that stores an instance's replica, if it is connected. */
+export function findReplicaHost(pool: Pool, instance: Instance): PoolHost | undefined {
+  const replica = completeReplica(instance);
+  const host = replica && findHostByAgentId(pool, replica.machine);
+  return host?.link.state === 'connected' ? host : undefined;
 }

@@ -79,6 +79,8 @@ export function watchFailovers({ pool, incidents, toasts, getHostName, words }: 
           portToast.report(`${instance.id} ${String(previousPort)}`, values.name, { key: 'ha.port_reassigned', values });
         }
         if (!instance.recovered || instance.recovered.is_reset || !recordIfNew(`${instance.id} ${instance.recovered.at}`)) continue;
+        // A problem or an incident reports these.
+        if (instance.recovered.has_storage_failed) continue;
         if (incidents.getState().open.some(({ host: failed }) => failed.id === instance.recovered?.from)) continue;
         const addresses = formatList(endpointsOnHost(current, instance, host, words()), words().locale);
         const values = { name: displayName(instance), host: getHostName(host.id), addresses };

@@ -3,7 +3,7 @@ import { IfSupported } from '../../components/IfSupported';
 import { formatAge, formatTimestamp } from '../../domain/format';
 import { plannedDowntime } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
-import { partitionByRecoverability, findHostByAgentId } from '../../domain/migration';
+import { findReplicaHost, partitionByRecoverability } from '../../domain/migration';
 import { createHostNamer } from '../../domain/displayNames';
 import { completeReplica } from '../../domain/replicas';
 import { syncStateOf } from '../../domain/synchronousReplication';
@@ -33,7 +33,7 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
   }
   const canFailOver = connection.state === 'unreachable' && partitionByRecoverability(pool, host.id).recoverable.some(({ id }) => id === instance.id);
   const replica = completeReplica(instance);
-  const replicaHost = replica && findHostByAgentId(pool, replica.machine);
+  const replicaHost = findReplicaHost(pool, instance);
   return (
     <Card title={i18n.t('instance.state')} padded>
       <Notice tone="warn">
@@ -45,7 +45,8 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
             })
           : i18n.t('instance.stale', { host: title(host) })}
       </Notice>
-      {canFailOver && replicaHost && (
+      {canFailOver && !replicaHost && <p>{i18n.t('instance.failover.disks')}</p>}
+      {canFailOver && replica && replicaHost && (
         <p>
           {i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.failover.available' : 'instance.failover', {
             host: within(replicaHost),

@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { Instance } from '../../api/generated/contract';
 import { formatError } from '../../domain/errors';
 import { formatAge, formatList } from '../../domain/format';
-import { partitionByRecoverability, findHostByAgentId } from '../../domain/migration';
+import { findReplicaHost, partitionByRecoverability } from '../../domain/migration';
 import { createHostNamer } from '../../domain/displayNames';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { completeReplica } from '../../domain/replicas';
@@ -18,8 +18,8 @@ import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 
 /**
- * Confirms a manual failover, which restarts an unreachable host's instances from their replicas. Only the user can
- * verify that the host is powered off.
+ * Confirms a manual failover, which restarts an unreachable host's instances from their replicas or shared disks.
+ * Only the user can verify that the host is powered off.
  */
 export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string }) {
   const session = useSession();
@@ -33,18 +33,18 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
   if (!host) return null;
   const namer = createHostNamer(i18n);
   const { recoverable, unrecoverable } = partitionByRecoverability(pool, failedHostId);
-  const replicaHostName = (agentHostId: string) => {
-    const replicaHost = findHostByAgentId(pool, agentHostId);
-    return replicaHost ? namer.within(replicaHost) : i18n.t('migration.host.unknown');
-  };
   const addressesAfterFailover = (instance: Instance) => {
-    const replicaHost = findHostByAgentId(pool, completeReplica(instance)?.machine ?? '');
-    return replicaHost ? formatList(endpointsOnHost(pool, instance, replicaHost, i18n), i18n.locale) : '';
+    const replicaHost = findReplicaHost(pool, instance);
+    return replicaHost && instance.wanted_running ? formatList(endpointsOnHost(pool, instance, replicaHost, i18n), i18n.locale) : '';
   };
   const describeFailover = (instance: Instance) => {
-    const replicaHost = findHostByAgentId(pool, completeReplica(instance)?.machine ?? '');
-    const values = { name: instance.spec.name, host: replicaHostName(completeReplica(instance)?.machine ?? '') };
-    const storage = replicaHost && findSharedStorage(instance, host, replicaHost);
+    const { name } = instance.spec;
+    const replicaHost = findReplicaHost(pool, instance);
+    if (!instance.wanted_running) return i18n.t('manual_failover.stopped', { name });
+    if (!replicaHost) return i18n.t('manual_failover.from.disks', { name, lost: namer.within(host) });
+
+    const values = { name, host: namer.within(replicaHost) };
+    const storage = findSharedStorage(instance, host, replicaHost);
     if (storage !== undefined) return i18n.t('manual_failover.from.shared', { ...values, storage, lost: namer.within(host) });
     if (syncStateOf(instance) === 'in_sync') return i18n.t('sync.failover.in_sync', { ...values, lost: namer.within(host) });
     return i18n.t(isOutOfSync(instance) ? 'sync.failover.stale' : 'manual_failover.from', {
@@ -54,17 +54,20 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
   };
   const failOver = async () => {
     setBusy(true);
-    const failures: string[] = [];
-    for (const candidate of recoverable) {
-      const { id: instance, spec } = candidate;
-      try {
-        // This sets `recovered` on the instance, which triggers the usual failover notification.
-        await session.platform.call('replica_promote', { instance });
-      } catch (thrown) {
-        if (!(thrown instanceof CommandRefused)) throw thrown;
-        failures.push(`${spec.name}: ${formatError(thrown.error, i18n)}`);
-      }
-    }
+    // Together, because each waits to see that the failed host is silent.
+    const outcomes = await Promise.all(
+      recoverable.map(async ({ id: instance, spec }) => {
+        try {
+          // This sets `recovered` on the instance, which triggers the usual failover notification.
+          await session.platform.call('replica_promote', { instance });
+          return [];
+        } catch (thrown) {
+          if (!(thrown instanceof CommandRefused)) throw thrown;
+          return [`${spec.name}: ${formatError(thrown.error, i18n)}`];
+        }
+      }),
+    );
+    const failures = outcomes.flat();
     setBusy(false);
     setErrors(failures);
     if (failures.length === 0) close();

@@ -83,6 +83,7 @@ export const ha = {
   'ha.recovered': 'Failed over to this host {{age}} because {{host}} was unreachable. The replica was taken {{copied}}.',
   'ha.lost_writes': 'The last {{time}} of writes were lost.',
   'ha.lost_writes.none': 'No writes were lost.',
+  'ha.recovered.storage': 'Failed over to this host {{age}} because its storage on {{host}} had failed. The replica was taken {{copied}}.',
   'ha.recovered.reached': 'LAN clients now reach the instance at {{addresses}}.',
   'ha.recovered.toast': '{{name}} failed over to {{host}} because its host was unreachable.',
   'ha.recovered.toast.reached': '{{name}} failed over to {{host}} because its host was unreachable. LAN clients now reach it at {{addresses}}.',

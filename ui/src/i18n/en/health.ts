@@ -16,6 +16,8 @@ export const health = {
   'problem.disk_failing.line': 'Evacuate the disk, then replace it.',
   'problem.disk_failing.system.line': 'It is the system disk: drain the host, then replace the disk.',
   'problem.disk_failing.unused.line': 'No storage of this host is on it. Replace the disk.',
+  'problem.storage_failover': 'A storage of {{host}} has failed',
+  'problem.storage_failover.line': '{{name}} has failed over to this host. Replace the disk, and check the other instances on it.',
   'problem.instance_io_errors': '{{name}} has disk errors',
   'problem.instance_io_errors.storage': 'Reads or writes failed on {{storage}}.',
   'problem.instance_io_errors.local': 'Reads or writes failed on the local disk.',

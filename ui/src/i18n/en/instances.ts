@@ -75,6 +75,7 @@ export const instances = {
   'instance.unreached': 'unreachable',
   'instance.unseen': 'Also on unreachable hosts, in an unknown state: {{names}}.',
   'instance.failover': 'The instance can fail over to its replica on {{host}}, taken {{age}}.',
+  'instance.failover.disks': 'Its disks are on shared storage, so another host can take it over with all its data.',
   'instance.failover.open': 'Fail over to replica…',
   'instance.open_console': 'Open console',
 

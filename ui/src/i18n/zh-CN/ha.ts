@@ -81,6 +81,7 @@ export const ha: InWords<typeof english> = {
   'ha.recovered': '因 {{host}} 不可达，已于 {{age}} 故障转移到此主机。所用副本同步于 {{copied}}。',
   'ha.lost_writes': '最后 {{time}} 内写入的数据已丢失。',
   'ha.lost_writes.none': '已写入的数据均未丢失。',
+  'ha.recovered.storage': '因其在 {{host}} 上的存储故障，已于 {{age}} 故障转移到此主机。所用副本同步于 {{copied}}。',
   'ha.recovered.reached': '局域网客户端现在通过 {{addresses}} 访问该实例。',
   'ha.recovered.toast': '原主机不可达，{{name}} 已故障转移到 {{host}}。',
   'ha.recovered.toast.reached': '原主机不可达，{{name}} 已故障转移到 {{host}}。局域网客户端现在通过 {{addresses}} 访问该实例。',

@@ -17,6 +17,8 @@ export const health: InWords<typeof english> = {
   'problem.disk_failing.line': '请先疏散该磁盘，再将其更换。',
   'problem.disk_failing.system.line': '这是系统盘：请先排空主机，再更换磁盘。',
   'problem.disk_failing.unused.line': '其上没有此主机的存储。请更换该磁盘。',
+  'problem.storage_failover': '{{host}} 的一个存储已故障',
+  'problem.storage_failover.line': '{{name}} 已故障转移到此主机。请更换该磁盘，并检查其上的其他实例。',
   'problem.instance_io_errors': '{{name}} 出现磁盘错误',
   'problem.instance_io_errors.storage': '{{storage}} 上的读写失败。',
   'problem.instance_io_errors.local': '本地磁盘上的读写失败。',

@@ -75,6 +75,7 @@ export const instances: InWords<typeof english> = {
   'instance.unreached': '不可达',
   'instance.unseen': '以下实例也位于不可达的主机上，状态未知：{{names}}。',
   'instance.failover': '此实例可故障转移到 {{host}} 上的副本（同步于 {{age}}）。',
+  'instance.failover.disks': '其磁盘位于共享存储上，其他主机可以接管该实例并保留全部数据。',
   'instance.failover.open': '故障转移到副本…',
   'instance.open_console': '打开控制台',
   'startup.title': '启动进度',

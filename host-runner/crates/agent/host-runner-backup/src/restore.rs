@@ -344,8 +344,7 @@ impl BackupManager {
             marker_dir.to_owned(),
             storages.clone(),
         );
-        let prepare =
-            move || create_private_dir(&marker).and_then(|()| store.prepare_for_backup(id, &chosen));
+        let prepare = move || create_private_dir(&marker).and_then(|()| store.create_empty(id, &chosen));
         let layout = spawn_blocking_thread(prepare).await??;
 
         let local = self.replication.local_image_files().await?;

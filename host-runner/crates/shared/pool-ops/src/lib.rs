@@ -16,6 +16,7 @@ pub mod classes;
 pub mod create;
 pub mod drain;
 pub mod edit;
+pub mod failover;
 pub mod gateway;
 pub mod ha;
 pub mod host;

@@ -5,10 +5,12 @@ use api::{
     BatchAction, BatchStepStatus, Instance, MigrationRequest, PromoteReplica, ReplicationConfig,
     ReplicationRequest,
 };
+use futures::future::join_all;
+use pool_ops::failover;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::contract::{MigrationAction, PoolHost, ReplicationTarget};
+use crate::contract::{MigrationAction, ReplicationTarget};
 use crate::error::AppError;
 
 /// Starts or cancels a migration, or enables or disables replication. `storages` is the user's choice for each disk.
@@ -84,29 +86,28 @@ pub(crate) async fn replicate_all(
     running.submit_each(app, context, steps).await
 }
 
-/// Starts an instance of a failed host from its replica.
+/// Starts an instance of a failed host from its replica, unless it was stopped.
 pub(crate) async fn promote_replica(
     app: &App,
     context: &RequestContext,
     instance: Uuid,
 ) -> Result<(), AppError> {
-    let replica_host = app.pool().read(|view| {
-        let replica = view
-            .instance(instance)?
-            .instance
-            .copy
-            .as_ref()?
-            .complete_replica()?;
-        let holds_replica =
-            |host: &&PoolHost| host.info.as_ref().is_some_and(|info| info.id == replica.machine);
-        Some(view.hosts().find(holds_replica)?.id)
-    });
-    let replica_host = replica_host.ok_or(AppError::NoReplica)?;
-    let client = app.hosts().client(replica_host)?;
+    let hosts: Vec<Uuid> = app.pool().read(|view| view.hosts().map(|host| host.id).collect());
+    let list = async |host| {
+        let client = app.hosts().client(host).ok()?;
+        let mut replicas = client.replicas(context).await.ok()?.into_iter();
+        Some(((host, client), replicas.find(|replica| replica.id == instance)?))
+    };
+    let listed = join_all(hosts.into_iter().map(list)).await.into_iter().flatten();
+    let failover = failover::plan(listed.collect())
+        .pop()
+        .ok_or(AppError::NoReplica)?;
+
     app.recorder().track_request(instance, context.request_id());
-    let request = PromoteReplica::for_failover(true);
-    let started = client.promote_replica(context, instance, request).await;
-    let started = started.map_err(|err| app.agent_error(replica_host, err))?;
-    app.add_created_instance(replica_host, &started).await;
+    let options = PromoteReplica::for_failover(!failover.replica.is_stopped).into();
+    let promoted = failover.run(|(_, client)| client.clone(), context, options).await;
+    let ((host, _), started) = promoted.map_err(|((host, _), err)| app.agent_error(*host, err))?;
+
+    app.add_created_instance(*host, &started).await;
     Ok(())
 }

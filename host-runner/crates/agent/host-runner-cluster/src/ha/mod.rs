@@ -13,6 +13,7 @@ mod cluster_state;
 mod handover;
 mod pace;
 mod quorum_heartbeat;
+mod storage_failure;
 mod store_reset;
 mod sync_state;
 mod voters;
@@ -26,7 +27,8 @@ use api::{
     Timestamp,
 };
 use planner::ha::{
-    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaOwner, LocalHaState, Versioned, assess, next_action,
+    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaOwner, LocalHaState, Versioned, assess,
+    assign_to_next_sharing, next_action,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -75,6 +77,9 @@ pub struct HaManager {
     /// The time until which this host sends no heartbeats, as if it had lost its network.
     drill_until: Mutex<Option<Duration>>,
     store_reset: Mutex<StoreReset>,
+    /// The instances whose guests this host has killed because their storage has failed, until another host owns them.
+    /// Each has the revision of the HA entry that its handover replaces.
+    surrendered: Mutex<BTreeMap<Uuid, i64>>,
     /// Serializes changes to the set of HA-protected instances.
     update_lock: tokio::sync::Mutex<()>,
 }
@@ -105,6 +110,7 @@ impl HaManager {
             heartbeats_ended: CancellationToken::new(),
             drill_until: Mutex::default(),
             store_reset: Mutex::default(),
+            surrendered: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
         }
     }
@@ -268,8 +274,14 @@ impl HaManager {
         // All decisions rest on one read of the store, as of its time. Each write to an entry is conditional
         // on that read, so a pass that has fallen behind cannot overwrite a later change.
         let assessment = assess(&ack.state, &ack.tracker, &awake, ack.local.host, ack.read_at);
+        let is_reachable =
+            |host: &Uuid| ack.state.heartbeats.contains_key(host) && !assessment.unreachable.contains(host);
+        let reachable: Vec<Uuid> = members.iter().copied().filter(is_reachable).collect();
+
+        self.surrender_instances_on_failed_storage(ack, &reachable)
+            .await?;
         self.reconcile_local_instances(ack).await?;
-        self.process_assigned_failovers(ack, &assessment, &members, start_failures)
+        self.process_assigned_failovers(ack, &reachable, start_failures)
             .await?;
         for decision in &assessment.decisions {
             apply_decision(ack, decision).await?;
@@ -311,8 +323,9 @@ impl HaManager {
             self.leases.remove(id).await;
         }
 
-        // The source still owns an incoming instance.
-        for record in records.iter().filter(|record| !record.is_incoming()) {
+        // The source still owns an incoming instance, and a surrendered one must get no lease.
+        let is_own = |record: &&InstanceRecord| !record.is_incoming() && !self.is_surrendered(record.id);
+        for record in records.iter().filter(is_own) {
             let entry = ack.state.instances.get(&record.id);
             // The destination of a migration removes the entry at handover; the source must not add it again.
             let may_register = entry.is_some() || !record.is_in_cutover();
@@ -373,11 +386,11 @@ impl HaManager {
                     self.sync_record_with_entry(record, entry).await;
                 }
 
-                let Some(desired) =
-                    protection.map(|protection| build_entry(record, protection, ack.local, entry))
-                else {
+                let Some(protection) = protection else {
                     return Ok(());
                 };
+                let shared_hosts = self.replication.hosts_with_shared_replica(record);
+                let desired = build_entry(record, protection, shared_hosts, ack.local, entry);
 
                 if entry.map(|entry| &entry.value) != Some(&desired) {
                     let is_written = ack
@@ -437,11 +450,13 @@ impl HaManager {
     async fn process_assigned_failovers(
         &self,
         ack: &HeartbeatAck,
-        assessment: &HaAssessment,
-        members: &BTreeSet<Uuid>,
+        reachable: &[Uuid],
         start_failures: &mut StartFailures,
     ) -> Result<(), StoreError> {
-        start_failures.retain(|id, _| ack.state.instances.contains_key(id));
+        // A failure is of interest until some host has started the instance.
+        let is_pending = |entry: &Versioned<HaInstance>| entry.value.failed_host.is_some();
+        start_failures.retain(|id, _| ack.state.instances.get(id).is_some_and(is_pending));
+
         for (id, entry) in &ack.state.instances {
             let (owner, Some(failed_host)) = (entry.value.owner, entry.value.failed_host) else {
                 continue;
@@ -466,16 +481,16 @@ impl HaManager {
             let is_local =
                 |record: &InstanceRecord| record.intent.superseded_by.is_none() && !record.is_incoming();
             if let Some(record) = self.instances.registry.get(*id).await.filter(is_local) {
-                let others = members.iter().copied().filter(|host| *host != ack.local.host);
-                let reachable: Vec<Uuid> = others
-                    .filter(|host| !assessment.unreachable.contains(host))
+                let others: Vec<Uuid> = (reachable.iter().copied())
+                    .filter(|host| *host != ack.local.host)
                     .collect();
                 if self
-                    .resume_replication(&record, &entry.value, &reachable, failed_host)
+                    .resume_replication(&record, &entry.value, &others, failed_host)
                     .await
                 {
                     let settled = HaInstance {
                         failed_host: None,
+                        has_storage_failed: false,
                         in_sync: None,
                         ..entry.value.clone()
                     };
@@ -483,7 +498,7 @@ impl HaManager {
                 }
                 continue;
             }
-            self.start_assigned_instance(ack, assessment, (*id, entry, failed_host), start_failures)
+            self.start_assigned_instance(ack, reachable, (*id, entry, failed_host), start_failures)
                 .await?;
         }
         Ok(())
@@ -492,7 +507,7 @@ impl HaManager {
     async fn start_assigned_instance(
         &self,
         ack: &HeartbeatAck,
-        assessment: &HaAssessment,
+        reachable: &[Uuid],
         (id, entry, failed_host): (Uuid, &Versioned<HaInstance>, Uuid),
         start_failures: &mut StartFailures,
     ) -> Result<(), StoreError> {
@@ -513,6 +528,7 @@ impl HaManager {
             epoch: entry.value.ownership_epoch,
             is_synchronous: entry.value.is_synchronous(),
             in_sync: entry.value.in_sync,
+            has_storage_failed: entry.value.has_storage_failed,
         };
 
         tracing::warn!(instance = %id, name = entry.value.name, %failed_host, "host failed; starting the instance here from its replica");
@@ -531,19 +547,18 @@ impl HaManager {
             ),
         );
 
-        // If the failed host is back, return the instance to it: it has all the data.
-        let is_back =
-            ack.state.heartbeats.contains_key(&failed_host) && !assessment.unreachable.contains(&failed_host);
-        if let Some(epoch) = ack.state.epochs.get(&failed_host).filter(|_| is_back) {
-            let returned = HaInstance {
-                owner: HaOwner {
-                    host: failed_host,
-                    epoch: *epoch,
-                },
-                failed_host: None,
-                ..entry.value.clone()
-            };
-            ack.put_entry(id, Some(entry.revision), &returned).await?;
+        // A failed host that is back has all the data, unless its storage is what has failed.
+        let is_back = reachable.contains(&failed_host) && !entry.value.has_storage_failed;
+        let returned = (ack.state.epochs.get(&failed_host).filter(|_| is_back)).map(|epoch| HaInstance {
+            owner: HaOwner {
+                host: failed_host,
+                epoch: *epoch,
+            },
+            failed_host: None,
+            ..entry.value.clone()
+        });
+        if let Some(next) = returned.or_else(|| assign_to_next_sharing(&entry.value, &ack.state, reachable)) {
+            ack.put_entry(id, Some(entry.revision), &next).await?;
         }
         Ok(())
     }
@@ -805,6 +820,7 @@ fn desired_protection(record: &InstanceRecord) -> Option<(&ReplicationJob, Repli
 fn build_entry(
     record: &InstanceRecord,
     (job, replica): (&ReplicationJob, ReplicaLocation),
+    shared_hosts: Vec<Uuid>,
     owner: HaOwner,
     entry: Option<&Versioned<HaInstance>>,
 ) -> HaInstance {
@@ -827,6 +843,8 @@ fn build_entry(
         in_sync,
         ownership_epoch: record.intent.epoch.max(ownership_epoch),
         failed_host: failed_host.filter(|_| entry.is_some_and(|entry| entry.value.owner == owner)),
+        has_storage_failed: !is_settled && entry.is_some_and(|entry| entry.value.has_storage_failed),
+        shared_hosts,
     }
 }
 

@@ -56,6 +56,11 @@ impl HaManager {
 
     /// Records that the replica is stale.
     pub(super) async fn put_stale(&self, id: Uuid) -> Result<(), ReplicationError> {
+        // The mirror has ended because the guest was killed, and so still has every acknowledged write.
+        if self.is_surrendered(id) {
+            return Err(not_recorded("the instance is failing over"));
+        }
+
         let gateway: Arc<EtcdClient> = match self.store.current_status() {
             StoreStatus::Enabled(gateway) => gateway,
             // Other hosts may not have learned yet that HA is disabled. This host's protection ends separately.

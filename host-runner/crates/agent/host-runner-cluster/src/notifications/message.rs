@@ -191,6 +191,7 @@ fn summary(problem: &Problem) -> String {
         Problem::MemoryPressure { .. } => "memory pressure is high".to_owned(),
         Problem::MemoryOvercommitted { .. } => "other programs use memory that instances need".to_owned(),
         Problem::DiskFailing { label, .. } => format!("disk {} is failing", sanitize(label)),
+        Problem::StorageFailover { host, .. } => format!("a storage of {} has failed", sanitize(host)),
         Problem::InstanceIoErrors { name, .. } => format!("instance {} has I/O errors", sanitize(name)),
         Problem::ImagesNotCopied { .. } => "some images are on this host alone".to_owned(),
         Problem::InterfaceHung { interface } => format!("network interface {} has hung", sanitize(interface)),
@@ -293,6 +294,9 @@ fn details(problem: &Problem) -> String {
         }
         Problem::DiskFailing { disk, findings, instances, unprotected, .. } => {
             sanitize(&describe_failing_disk(disk, findings, instances, unprotected))
+        }
+        Problem::StorageFailover { name, .. } => {
+            format!("{} has failed over to this host. Replace the disk, and check the other instances on it.", sanitize(name))
         }
         Problem::InstanceIoErrors { storages, .. } => {
             format!("Check the storage {}, then restart the instance and check its file systems.", sanitize(&storages.join(", ")))

@@ -10,6 +10,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::ArrayDegraded { .. }
         | Problem::DiskFailing { .. }
         | Problem::InstanceIoErrors { .. }
+        | Problem::StorageFailover { .. }
         | Problem::FilesystemDamaged { .. }
         | Problem::StorageLost { .. }
         | Problem::CephUnhealthy { is_error: true, .. }

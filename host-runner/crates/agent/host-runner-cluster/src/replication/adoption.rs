@@ -27,7 +27,7 @@ use crate::state::db::{
     SnapshotRecord,
 };
 use crate::state::manifest::InstanceManifest;
-use crate::state::registry::UpsertAction;
+use crate::state::registry::{InstanceRecords, UpsertAction};
 use crate::storage::disks::Disk;
 use crate::sys::architecture::host_architecture;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -100,16 +100,40 @@ pub async fn adopt_replica(
     let space = DiskAdmission::for_adoption(metadata, &record);
     let inputs = admission_inputs(instances, replicas, metadata, &record, space).await?;
 
-    // The directory is prepared in the store and moves with one rename, before the record is written. After a
-    // crash, it is either still a replica, or an instance directory whose manifest the next agent finds.
+    let admit = |records: &InstanceRecords| {
+        if let Some(metadata) = records.get(&id) {
+            return Err(crate::compute::manager::wrong_state(metadata, "take over"));
+        }
+        instances.check_name_unused(id, &record.spec.name, records)?;
+        let mut record = record.clone();
+        release_conflicting_ports(&mut record, records);
+        if start {
+            check_can_start(id, &record.spec, records, &inputs)?;
+        } else {
+            check_disk_space(id, &record.spec, records, &inputs)?;
+        }
+        Ok(record)
+    };
+
+    // Copying a top layer can take long, so it is not done under the registry's lock, nor for a certain refusal.
     let (dir, files) = (replicas.dir(id), instances.files.clone());
+    if let Err(error) = instances.registry.read(admit).await {
+        return Err(instances.admission.with_image_details(error).await.into());
+    }
+    let prepare = {
+        let (files, metadata, record) = (files.clone(), metadata.clone(), record.clone());
+        move || prepare_instance_dir(&files, &metadata, &current, &record)
+    };
+    spawn_blocking_thread(prepare).await??;
+
+    // The directory moves with one rename, before the record is written. After a crash, it is either still a
+    // replica, or an instance directory whose manifest the next agent finds.
     let adopt_files = |record: &InstanceRecord| {
-        let (dir, files, metadata, record) = (dir.clone(), files.clone(), metadata.clone(), record.clone());
-        let current = current.clone();
+        let (dir, files, manifest) = (dir.clone(), files.clone(), InstanceManifest::from_record(record));
         async move {
             let adopted = spawn_blocking_thread(move || {
-                prepare_instance_dir(&files, &metadata, &current, &record)?;
-                files.adopt(&dir, record.id)
+                manifest.write(&dir)?;
+                files.adopt(&dir, id)
             });
             Ok::<_, InstanceError>(adopted.await??)
         }
@@ -119,17 +143,7 @@ pub async fn adopt_replica(
         |records| {
             // Admission and insertion share the registry's lock, so nothing else can take the name or the
             // memory in between.
-            if let Some(metadata) = records.get(&id) {
-                return Err(crate::compute::manager::wrong_state(metadata, "take over"));
-            }
-            instances.check_name_unused(id, &record.spec.name, records)?;
-            let mut record = record.clone();
-            release_conflicting_ports(&mut record, records);
-            if start {
-                check_can_start(id, &record.spec, records, &inputs)?;
-            } else {
-                check_disk_space(id, &record.spec, records, &inputs)?;
-            }
+            let mut record = admit(records)?;
 
             for mac in &mut record.macs {
                 if records.values().any(|other| other.macs.contains(mac)) {
@@ -304,6 +318,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         epoch: record.intent.epoch,
         lineage: std::mem::take(&mut record.intent.lineage),
         replication: record.intent.replication.take(),
+        declines_replication: record.intent.declines_replication,
         snapshot_job: record.intent.snapshot_job.take(),
         app: record.intent.app.take(),
         pending_hardware: record.intent.pending_hardware.take(),
@@ -342,7 +357,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
     Some(record)
 }
 
-/// Converts a replica's directory into an instance directory.
+/// Converts a replica's directory into an instance directory, except for its manifest.
 fn prepare_instance_dir(
     files: &InstanceFiles,
     metadata: &ReplicaMetadata,
@@ -429,11 +444,7 @@ fn prepare_instance_dir(
     }
 
     // An aborted migration may have left the state of snapshots that were deleted since.
-    firmware_state::remove_snapshots(dir, |snapshot| !snapshots.contains(&snapshot))?;
-
-    // Written before the rename, so that an instance directory is never without the manifest of its new
-    // owner.
-    InstanceManifest::from_record(record).write(dir)
+    firmware_state::remove_snapshots(dir, |snapshot| !snapshots.contains(&snapshot))
 }
 
 /// Makes an unpacked backup inherit the ownership epoch, the replication settings and the firewall rules of the

@@ -16,6 +16,8 @@ const FAILURE_GRACE: Duration = Duration::from_secs(15);
 const LATENESS_GRACE_MS: i64 = 45_000;
 /// How long a synchronous replica may make no progress without an error, as when a resize waits for a restart.
 const SYNC_STALL_GRACE: Duration = Duration::from_secs(45);
+/// For how long a failover from a dead storage is reported, in milliseconds.
+const STORAGE_FAILOVER_REPORT_MS: i64 = 24 * 60 * 60 * 1000;
 /// How long a host may lack quorum before an alert. Longer than etcd's startup or a leader election.
 pub const QUORUM_GRACE: Duration = Duration::from_secs(30);
 
@@ -79,7 +81,25 @@ pub fn find_problems(records: &[InstanceRecord], context: &AlertContext<'_>) -> 
         });
     let without_ha = without_ha.into_iter();
     let without_ha = without_ha.map(|(cause, instances)| Problem::HaUnavailable { cause, instances });
-    failing.chain(late).chain(without_ha).collect()
+    let failovers = records
+        .iter()
+        .filter_map(|record| storage_failover(record, context));
+    failing.chain(late).chain(without_ha).chain(failovers).collect()
+}
+
+/// Such a failover opens no incident, and the host with the dead disk may be unable to report anything.
+fn storage_failover(record: &InstanceRecord, context: &AlertContext<'_>) -> Option<Problem> {
+    let failover = record
+        .intent
+        .recovered
+        .filter(|failover| failover.has_storage_failed)?;
+    let age_ms = context.now.0.unix_ms() - failover.at.unix_ms();
+
+    (age_ms < STORAGE_FAILOVER_REPORT_MS).then(|| Problem::StorageFailover {
+        id: record.id,
+        name: record.spec.name.clone(),
+        host: (context.host_name)(failover.from),
+    })
 }
 
 fn is_late(record: &InstanceRecord, job: &ReplicationJob, now: Timestamp) -> bool {

@@ -163,6 +163,7 @@ impl ReplicationManager {
                 hosts.push(job.settings.machine);
                 hosts.extend(job.previous.map(|previous| previous.machine));
             }
+            record.intent.declines_replication = true;
             // The user has chosen to run the instance here, overriding the cluster store.
             record.intent.ha_protected &= current.may_be_running();
             // A migration in progress needs the replica on its destination.

@@ -38,6 +38,7 @@ mod images;
 mod jobs;
 mod live_migration_destination;
 mod live_migration_source;
+mod manual_claim;
 mod metadata_version;
 mod migration;
 mod migration_handover;
@@ -46,6 +47,7 @@ mod ownership;
 mod ownership_exchange;
 mod pool_move;
 mod promotion;
+mod publisher;
 pub mod registrar;
 mod replica_host;
 mod replica_layout;
@@ -53,6 +55,8 @@ mod replica_metadata;
 mod replica_placement;
 mod replica_slots;
 mod replica_store;
+mod shared_failover;
+mod shared_replica;
 mod shared_storage;
 mod snapshot_memory;
 mod start_check;
@@ -89,8 +93,9 @@ use self::jobs::ReplicationStatus;
 use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
 use self::pool_move::PoolMoves;
+use self::publisher::Publications;
 use self::replica_metadata::ReplicaMetadata;
-use self::shared_storage::ManifestPublisher;
+use self::shared_failover::PeerStorages;
 
 use crate::cluster::mesh::ClusterNetwork;
 use crate::compute::error::InstanceError;
@@ -138,6 +143,7 @@ pub struct ReplicationManager {
     /// The latest known owner of each instance.
     pub claims: Arc<ClaimTable>,
     pool_moves: PoolMoves,
+    peer_storages: Mutex<PeerStorages>,
     statuses: Mutex<BTreeMap<Uuid, ReplicationStatus>>,
     /// Snapshots that a backup is about to read. Dropping the backup's `Arc` releases the pin.
     pins: Mutex<Vec<Weak<Uuid>>>,
@@ -172,6 +178,7 @@ impl ReplicationManager {
             busy_instances: Mutex::default(),
             claims: Arc::new(ClaimTable::open(instances.files.agent_state_dir())),
             pool_moves: PoolMoves::open(instances.files.agent_state_dir()),
+            peer_storages: Mutex::default(),
             statuses: Mutex::default(),
             pins: Mutex::default(),
             ha: OnceLock::new(),
@@ -394,7 +401,7 @@ impl ReplicationManager {
     pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
             let reconcile = async {
-                let mut publisher = ManifestPublisher::default();
+                let mut publications = Publications::default();
                 let mut had_quorum_at = Instant::now();
                 let mut forecast = LastForecast::default();
                 let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
@@ -406,7 +413,7 @@ impl ReplicationManager {
                     let records = self.instances.registry.read(clone_all).await;
                     self.supervise_mirrors(&records, &cancel);
                     self.reconcile_all(&records, &cancel).await;
-                    publisher.publish(&self.instances.files, &records);
+                    self.publish(&records, &mut publications).await;
                     if self.has_quorum() || !self.is_ha_enabled() {
                         had_quorum_at = Instant::now();
                     }
@@ -417,6 +424,7 @@ impl ReplicationManager {
             tokio::join!(
                 cancel.run_until_cancelled(reconcile),
                 self.sync_claims(&cancel),
+                self.run_standby_upkeep(&cancel),
                 Box::pin(self.run_pool_move_upkeep(&cancel))
             );
 

@@ -19,11 +19,14 @@ use async_trait::async_trait;
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
-use super::adoption::{adopt_replica, inherit_replication, record_from_replica, restart_replication};
+use super::adoption::{
+    adopt_replica, check_can_adopt, inherit_replication, record_from_replica, restart_replication,
+};
+use super::manual_claim::StorageHeartbeats;
 use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica};
 use super::replica_host::choose_replica_host;
 use super::replica_metadata::ReplicaMetadata;
-use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
+use super::shared_storage::{CurrentDisks, adopt_current_state};
 use super::{ReplicationError, ReplicationManager, invalid_manifest};
 use crate::cluster::instance_register::names::name_for_recovery;
 use crate::network::GUEST_PROBE_PORT;
@@ -63,6 +66,8 @@ pub struct AssignedFailover {
     pub is_synchronous: bool,
     /// The mirror that has them all, according to the cluster store.
     pub in_sync: Option<Uuid>,
+    /// Whether that host is up, and has given the instance up because its storage has failed.
+    pub has_storage_failed: bool,
 }
 
 /// The reason for a promotion.
@@ -73,7 +78,24 @@ enum Takeover {
     /// HA restarts the instance after a host failure.
     Automatic(AssignedFailover),
     /// A user starts the replica or restores a backup.
-    Manual { survey: OwnershipSurvey, force: bool },
+    Manual {
+        survey: OwnershipSurvey,
+        force: bool,
+        /// Present if the owner has stopped writing to the storages that it shares with this host.
+        heartbeats: Option<StorageHeartbeats>,
+    },
+}
+
+impl Takeover {
+    /// Returns whether nothing writes to the disks on shared storage any more, so that they can be used as they are.
+    fn has_owner_stopped(&self) -> bool {
+        match self {
+            Self::Migration { .. } => false,
+            // Its lease has expired, or it has killed the guest itself.
+            Self::Automatic(_) => true,
+            Self::Manual { heartbeats, .. } => heartbeats.is_some(),
+        }
+    }
 }
 
 impl ReplicationManager {
@@ -106,8 +128,7 @@ impl ReplicationManager {
             return Err(self.stale_owner_error(claim));
         }
 
-        // The owner's lease has expired by now, so nothing writes to its disks on shared storage.
-        Box::pin(self.promote(id, true, &Takeover::Automatic(failover), true)).await
+        Box::pin(self.promote(id, true, &Takeover::Automatic(failover))).await
     }
 
     /// Promotes a replica for an offline migration or at a user's request. Idempotent.
@@ -133,26 +154,27 @@ impl ReplicationManager {
         }
 
         if let Some(source) = given_by {
-            return Box::pin(self.promote(id, start, &Takeover::Migration { source }, false)).await;
+            return Box::pin(self.promote(id, start, &Takeover::Migration { source })).await;
         }
 
         // From here on a user has asked, and neither the source nor the cluster store vouches that the owner
         // has stopped.
-        let metadata = self.replicas.get(id).ok_or(ReplicationError::NoReplica { id })?;
+        let metadata = self.find_replica(id).await?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
+        let must_be_newest = !force && !metadata.is_backup && !metadata.is_shared();
 
         let check = async {
             let survey = self.survey_for_takeover(&version.claim, force).await?;
-            match find_newer_replica(&version, &survey).filter(|_| !force && !metadata.is_backup) {
+            match find_newer_replica(&version, &survey).filter(|_| must_be_newest) {
                 Some(host) => Err(ReplicationError::NewerReplica {
                     host: self.host_name(host),
                 }),
                 None => Ok(survey),
             }
         };
-        let owner_stopped =
-            async { Ok(has_owner_stopped_writing(&self.instances.files, &metadata.offer).await) };
-        let (mut survey, owner_stopped) = tokio::try_join!(check, owner_stopped)?;
+        let heartbeats =
+            async { Ok(StorageHeartbeats::wait_until_stopped(&self.instances.files, &metadata.offer).await) };
+        let (mut survey, heartbeats) = tokio::try_join!(check, heartbeats)?;
 
         let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
         // The survey's hosts are also the candidates for the next replica.
@@ -167,8 +189,12 @@ impl ReplicationManager {
             }
         }
 
-        let instance =
-            Box::pin(self.promote(id, start, &Takeover::Manual { survey, force }, owner_stopped)).await?;
+        let takeover = Takeover::Manual {
+            survey,
+            force,
+            heartbeats,
+        };
+        let instance = Box::pin(self.promote(id, start, &takeover)).await?;
 
         // The hosts that are up hear of the claim before the response, so that the former owner can learn of
         // it even if this host fails next.
@@ -284,15 +310,11 @@ impl ReplicationManager {
     }
 
     /// Turns the replica into an instance owned by this host.
-    ///
-    /// `owner_stopped` means that nothing writes to the disks on shared storage any more, so they can be used
-    /// in their current state.
     async fn promote(
         &self,
         id: Uuid,
         start: bool,
         takeover: &Takeover,
-        owner_stopped: bool,
     ) -> Result<Instance, ReplicationError> {
         // The lock keeps offers, compaction and garbage collection away until the directory is the
         // instance's.
@@ -302,20 +324,23 @@ impl ReplicationManager {
             return Ok(instance);
         }
 
-        // The disks of an arrival belong to another pool, where the instance may be running.
-        let metadata = self.replicas.get(id).filter(|_| !self.is_arriving(id));
-        let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
+        let metadata = self.find_replica(id).await?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
         let mut record = record_from_replica(&metadata, start).ok_or_else(invalid_manifest)?;
 
         // Disks on shared storage are newer than the replica, but can be copied only while nothing writes to
         // them.
         let mut current = CurrentDisks::default();
-        if owner_stopped {
+        if takeover.has_owner_stopped() {
             let (files, metadata) = (self.instances.files.clone(), metadata.clone());
             let adopt =
                 move || adopt_current_state(&files, &metadata, &mut record).map(|current| (record, current));
             (record, current) = spawn_blocking_thread(adopt).await??;
+        }
+
+        if metadata.is_shared() {
+            self.stage_shared_replica(id, &metadata, takeover, &current)
+                .await?;
         }
 
         // The mirror stops before it is used. With that, an owner that still runs can get no further write
@@ -349,14 +374,7 @@ impl ReplicationManager {
         self.claim_ownership(&mut record, base);
 
         // This is the commit. A failure before it leaves the replica in the store.
-        let record = Box::pin(adopt_replica(
-            &self.instances,
-            &self.replicas,
-            (&metadata, current),
-            record,
-            start,
-        ))
-        .await?;
+        let record = Box::pin(self.commit_takeover((&metadata, current), record, start, takeover)).await?;
 
         drop(lock);
         tracing::info!(instance = %id, name = record.spec.name, epoch = record.intent.epoch, taken_at = %metadata.offer.taken_at, "promoted a replica");
@@ -364,6 +382,66 @@ impl ReplicationManager {
         self.network.request_reconcile();
         self.wake.notify_one();
         Ok(record.to_api())
+    }
+
+    async fn stage_shared_replica(
+        &self,
+        id: Uuid,
+        metadata: &ReplicaMetadata,
+        takeover: &Takeover,
+        current: &CurrentDisks,
+    ) -> Result<(), ReplicationError> {
+        // There are no older disks to fall back on.
+        if !takeover.has_owner_stopped() {
+            let host = self.host_name(metadata.offer.from);
+            return Err(ReplicationError::OwnerAlive { host });
+        }
+        if !current.is_complete {
+            return Err(ReplicationError::NoReplica { id });
+        }
+
+        let (store, metadata) = (self.replicas.clone(), metadata.clone());
+        let local_files = self.local_image_files().await?;
+        spawn_blocking_thread(move || {
+            store.stage_shared(id, &metadata.offer, &metadata.storages, &local_files)
+        })
+        .await?
+    }
+
+    /// Registers `record`. If a user takes disks on shared storage, no lease keeps others from them, so a claim does.
+    async fn commit_takeover(
+        &self,
+        (metadata, current): (&ReplicaMetadata, CurrentDisks),
+        record: InstanceRecord,
+        start: bool,
+        takeover: &Takeover,
+    ) -> Result<InstanceRecord, ReplicationError> {
+        let (instances, replicas) = (&self.instances, &self.replicas);
+        let (claim, owner_dir) = (record.claim(self.host_id()), current.dirs.get(&0).cloned());
+        let adoption = Box::pin(adopt_replica(
+            instances,
+            replicas,
+            (metadata, current),
+            record.clone(),
+            start,
+        ));
+
+        let (
+            Some(owner_dir),
+            Takeover::Manual {
+                force,
+                heartbeats: Some(heartbeats),
+                ..
+            },
+        ) = (owner_dir, takeover)
+        else {
+            return adoption.await;
+        };
+
+        // An owner that sees the claim gives the instance up, so the claim must not be in vain.
+        check_can_adopt(instances, replicas, metadata, record).await?;
+        self.with_claim_on_disks((owner_dir, heartbeats), (claim, *force), adoption)
+            .await
     }
 
     /// Stops the replica's mirror from changing, and decides whether the instance starts from it.
@@ -411,6 +489,7 @@ impl ReplicationManager {
                 copied_at: replicated_at,
                 lost_s: Some(lost_writes_s(replicated_at, at.min(failed_at))),
                 is_reset: false,
+                has_storage_failed: matches!(takeover, Takeover::Automatic(failover) if failover.has_storage_failed),
             }
         };
         // After a forced takeover, the guest starts only once the ownership check has seen the old owner

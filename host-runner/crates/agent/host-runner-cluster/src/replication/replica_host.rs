@@ -42,7 +42,14 @@ impl ReplicationManager {
         };
 
         let reports = join_all(candidates.iter().copied().map(check)).await;
-        reports.into_iter().flatten().collect()
+        let mut reports: BTreeMap<_, _> = reports.into_iter().flatten().collect();
+
+        // A host that shares the disks needs no copy of them, and a failover to it loses nothing.
+        let sharing = self.hosts_sharing_disks(record);
+        if sharing.iter().any(|host| reports.contains_key(host)) {
+            reports.retain(|host, _| sharing.contains(host));
+        }
+        reports
     }
 
     /// Like [`survey_replica_hosts`](Self::survey_replica_hosts), for all peers but the present host of the replica.

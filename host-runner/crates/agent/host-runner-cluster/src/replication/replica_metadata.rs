@@ -1,9 +1,11 @@
 //! The metadata that is stored with each replica.
 
-use api::{Checkpoint, ReplicaOffer};
+use api::storage_choice::display_name;
+use api::{Checkpoint, Mib, ReplicaOffer, StoredReplica};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::ceph_disks::offered_ceph_disks;
 use super::ownership::DataVersion;
 use crate::hypervisor::instance_dir::SIDECAR_PREFIX;
 use crate::state::manifest::InstanceManifest;
@@ -92,6 +94,33 @@ impl ReplicaMetadata {
     /// Returns whether the replica stores the data of any disk.
     pub fn holds_data(&self) -> bool {
         self.file_layers().next().is_some()
+    }
+
+    /// Returns whether this is a [shared replica](super::shared_replica), which has only the owner's own disks.
+    pub fn is_shared(&self) -> bool {
+        let has_disks = !self.offer.sealed.is_empty();
+        has_disks && !self.holds_data() && offered_ceph_disks(&self.offer).is_empty()
+    }
+
+    /// Describes the replica as of its checkpoint, without the space that it takes. `None` if its manifest is invalid.
+    pub fn to_api(&self) -> Option<StoredReplica> {
+        let record = self.manifest()?.into_record()?;
+        let storages = self
+            .storages
+            .iter()
+            .map(|storage| display_name(storage.as_deref()));
+
+        Some(StoredReplica {
+            id: record.id,
+            is_stopped: !record.intent.wanted_running,
+            is_deleted: self.is_deleted,
+            is_shared: self.is_shared(),
+            spec: record.spec,
+            from: self.offer.from,
+            taken_at: self.offer.taken_at,
+            occupied_mib: Mib::ZERO,
+            storages: storages.map(str::to_owned).collect(),
+        })
     }
 
     /// Returns the layers of each disk that compaction must preserve: those of the checkpoint, the

@@ -11,7 +11,6 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::storage_choice::display_name;
 use api::{
     Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, Restoration, RestorationSource,
     StoredReplica, Timestamp,
@@ -94,12 +93,8 @@ impl ReplicaStore {
         names.any(|name| self.files.storages().data_dir(name).is_err())
     }
 
-    /// Creates the empty directories into which a backup is unpacked, in place of any replica. Blocks.
-    pub fn prepare_for_backup(
-        &self,
-        id: Uuid,
-        storages: &[Option<String>],
-    ) -> Result<ReplicaLayout, FileError> {
+    /// Creates a replica's directories empty, in place of any that it has. Blocks.
+    pub fn create_empty(&self, id: Uuid, storages: &[Option<String>]) -> Result<ReplicaLayout, FileError> {
         self.files.remove_instance_dir(&self.dir(id))?;
         ReplicaLayout::create(&self.files, id, storages)
     }
@@ -173,18 +168,10 @@ impl ReplicaStore {
         let mut replicas: Vec<StoredReplica> = ids
             .filter_map(|id| {
                 let metadata = self.get(id)?;
-                let record = metadata.manifest()?.into_record()?;
                 Some(StoredReplica {
-                    id,
-                    is_stopped: !record.intent.wanted_running,
-                    is_deleted: metadata.is_deleted,
-                    spec: record.spec,
-                    from: metadata.offer.from,
                     taken_at: self.data_time(id, &metadata),
                     occupied_mib: self.occupied(id).into_values().sum(),
-                    storages: (metadata.storages.iter())
-                        .map(|storage| display_name(storage.as_deref()).to_owned())
-                        .collect(),
+                    ..metadata.to_api()?
                 })
             })
             .collect();
@@ -502,7 +489,7 @@ fn malformed_offer(problem: &str) -> ReplicationError {
 }
 
 /// Validates file names supplied by another host, so that they cannot escape the replica's directory.
-fn check_names(names: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), ReplicationError> {
+pub(super) fn check_names(names: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), ReplicationError> {
     for name in names {
         let name = name.as_ref();
         let is_plain = |character: char| character.is_ascii_alphanumeric() || "-.".contains(character);

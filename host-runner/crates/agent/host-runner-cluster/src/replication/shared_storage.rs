@@ -1,26 +1,22 @@
 //! Replication and failover of disks on shared storage.
 //!
 //! A replica of such a disk is a set of hard links on the same storage pool. After a host failure, the new
-//! owner starts from the disks as the old owner left them, using the manifest that the old owner published
-//! next to them.
+//! owner starts from the disks as the old owner left them, using the manifest that the old owner
+//! [published](super::publisher) next to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use api::{DiskSpec, Mib, ReplicaOffer, SharedFiles};
-use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::replica_metadata::ReplicaMetadata;
-use crate::hypervisor::firmware_state;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::db::InstanceRecord;
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::Disk;
-use crate::storage::pools::{STORAGE_HEARTBEAT_TIMEOUT, instance_disk_dir, read_heartbeat};
-use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
+use crate::storage::pools::instance_disk_dir;
 use crate::sys::fs::{FileError, file_error};
 
 /// Key of the [`SharedDisks`] list in an offer's `instance`. It is nested there because older agents reject
@@ -105,114 +101,6 @@ pub fn find_owner_dir(files: &InstanceFiles, shared: &SharedFiles) -> Option<Pat
         &files.storages().data_dir(&storage).ok()?,
         &shared.folder,
     ))
-}
-
-/// Publishes each replicated instance's manifest and firmware state next to its disks on shared storage.
-#[derive(Debug, Default)]
-pub struct ManifestPublisher {
-    instances: BTreeMap<Uuid, Publication>,
-}
-
-/// The latest manifest write for one instance.
-#[derive(Debug)]
-struct Publication {
-    /// The spec generation, the snapshots and the age of the firmware state that were published.
-    version: (u32, Vec<Uuid>, [Option<SystemTime>; 2]),
-    /// A rollback changes a container's image and writable layer in this, and may leave the version as it is.
-    hardware: BTreeMap<String, serde_json::Value>,
-    write: Option<BlockingTask<Result<(), FileError>>>,
-}
-
-impl ManifestPublisher {
-    /// Writes the manifests that have changed. Each write runs on its own thread, because storage may hang.
-    pub fn publish(&mut self, files: &InstanceFiles, records: &[InstanceRecord]) {
-        let mut previous = std::mem::take(&mut self.instances);
-        for record in records
-            .iter()
-            .filter(|record| record.intent.replication.is_some() && !record.is_incoming())
-        {
-            if record.spec.disks.iter().all(|disk| disk.storage.is_none()) {
-                continue;
-            }
-            let snapshots = record
-                .snapshots
-                .iter()
-                .filter(|snapshot| snapshot.is_user_snapshot());
-            let version = (
-                record.generation,
-                snapshots.map(|snapshot| snapshot.info.id).collect(),
-                firmware_state::modification_times(&files.state_dir(record.id)),
-            );
-            let publication = previous.remove(&record.id).and_then(|mut last| {
-                match last.write.as_mut().map(FutureExt::now_or_never) {
-                    Some(None) => return Some(last),
-                    Some(Some(Ok(Ok(())))) | None => last.write = None,
-                    Some(Some(_failed)) => return None,
-                }
-                (last.version == version && last.hardware == record.hardware).then_some(last)
-            });
-            let publication = publication.unwrap_or_else(|| {
-                let hardware = record.hardware.clone();
-                let (files, record) = (files.clone(), record.clone());
-                let write = Some(spawn_blocking_thread(move || write_manifest(&files, &record)));
-                Publication {
-                    version,
-                    hardware,
-                    write,
-                }
-            });
-            self.instances.insert(record.id, publication);
-        }
-    }
-}
-
-fn write_manifest(files: &InstanceFiles, record: &InstanceRecord) -> Result<(), FileError> {
-    files.check_pools_available(&record.spec.disks)?;
-    let located = record
-        .spec
-        .disks
-        .iter()
-        .filter_map(|disk| files.locate_on_storage(record.id, disk));
-    let dirs: BTreeSet<PathBuf> = located.map(|(_, _, dir)| dir).collect();
-    let system_disk = record.spec.disks.first();
-    if let Some((_, _, dir)) = system_disk.and_then(|disk| files.locate_on_storage(record.id, disk)) {
-        let snapshots = record
-            .snapshots
-            .iter()
-            .filter(|snapshot| snapshot.is_user_snapshot());
-        let snapshots: Vec<Uuid> = snapshots.map(|snapshot| snapshot.info.id).collect();
-        firmware_state::publish(&files.state_dir(record.id), &dir, &snapshots)?;
-    }
-
-    let manifest = InstanceManifest::from_record(record);
-    dirs.iter().try_for_each(|dir| manifest.write(dir))
-}
-
-/// Returns whether a replica's owner has stopped writing its heartbeat to every storage pool it shares with
-/// this host. Returns `false` if they share none.
-pub async fn has_owner_stopped_writing(files: &InstanceFiles, offer: &ReplicaOffer) -> bool {
-    let groups = offered_shared_disks(offer);
-    let storages: Vec<String> = groups
-        .iter()
-        .filter_map(|group| files.shared_pool_name(group.files.storage))
-        .collect();
-    let heartbeats = async || {
-        let (files, storages, owner) = (files.clone(), storages.clone(), offer.from);
-        let read =
-            move |storage: &String| Some(read_heartbeat(&files.storages().data_dir(storage).ok()?, owner));
-        spawn_blocking_thread(move || storages.iter().map(read).collect::<Option<Vec<_>>>())
-            .await
-            .ok()?
-    };
-
-    if storages.is_empty() {
-        return false;
-    }
-
-    // A storage that cannot be read proves nothing. Only a heartbeat that stands still does.
-    let before = heartbeats().await;
-    tokio::time::sleep(STORAGE_HEARTBEAT_TIMEOUT).await;
-    before.is_some() && heartbeats().await == before
 }
 
 /// The disks that a failed owner left on shared storage.

@@ -19,7 +19,7 @@ impl ReplicationManager {
     pub(super) async fn check_ownership(&self, record: &InstanceRecord) {
         let (id, own) = (record.id, record.claim(self.host_id()));
         let is_discovering_peers = self.started_at.elapsed() < PEER_DISCOVERY_PERIOD;
-        let survey = self.survey(&own).await;
+        let (survey, shared_disks) = tokio::join!(self.survey(&own), self.check_shared_disks(record));
 
         let replica = record
             .intent
@@ -40,9 +40,9 @@ impl ReplicationManager {
         let blocked = |message: String| ApiError::new(ErrorCode::MayRunElsewhere, message);
         let blocker = match evaluate_start(&context, &survey) {
             StartVerdict::Superseded(host) => return self.yield_ownership(id, host).await,
-            // The survey found no later claim, but an announcement may have arrived in the meantime.
+            // The survey found no later claim, but the storage or an announcement may have had one.
             StartVerdict::Start if self.claims.superseding(&own).is_some() => return,
-            StartVerdict::Start => None,
+            StartVerdict::Start => shared_disks.err().map(|error| error.to_api()),
             StartVerdict::AwaitPeers => Some(blocked(
                 "some hosts have not responded yet, and one of them may have taken the instance over"
                     .to_owned(),

@@ -562,6 +562,12 @@ fn read_sidecars(
     Ok(sidecars)
 }
 
+/// Names a sidecar by its content, so that the receiver never takes an earlier version for this one.
+pub(super) fn sidecar_file_name(bytes: &[u8]) -> String {
+    let digest = hex(Sha256::digest(bytes).get(..16).unwrap_or_default());
+    format!("{SIDECAR_PREFIX}{digest}")
+}
+
 /// Lists files for an offer.
 fn describe_files(paths: &BTreeMap<String, PathBuf>) -> Result<Vec<OfferedFile>, FileError> {
     let mut offered = Vec::new();
@@ -633,9 +639,7 @@ impl PinnedCheckpoint {
         let sidecar_dir = sidecar_dir.map_err(file_error("create a directory in", &dir))?;
         let mut sidecars = BTreeMap::new();
         for (name, bytes) in read_sidecars(&dir, &exported, snapshot_id)? {
-            // Named by content, so that the receiver never takes an earlier version for this one.
-            let digest = hex(Sha256::digest(&bytes).get(..16).unwrap_or_default());
-            let file = format!("{SIDECAR_PREFIX}{digest}");
+            let file = sidecar_file_name(&bytes);
             let path = sidecar_dir.path().join(&file);
             fs::write(&path, bytes).map_err(file_error("write", &path))?;
             paths.insert(file.clone(), path);

@@ -36,5 +36,6 @@ pub mod snapshots;
 pub mod spec_copy;
 pub mod start_checks;
 pub mod startup;
-pub mod storage_pools;
+pub mod storage_failure;
+mod storage_pools;
 pub mod throwaways;

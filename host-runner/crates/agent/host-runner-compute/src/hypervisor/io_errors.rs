@@ -37,6 +37,10 @@ pub fn clear(runtime_dir: &Path, disk: usize) {
 
 /// Returns whether the disk has had an error within the last day.
 pub fn is_recent(runtime_dir: &Path, disk: usize) -> bool {
+    has_occurred_within(runtime_dir, disk, REPORT_PERIOD)
+}
+
+pub fn has_occurred_within(runtime_dir: &Path, disk: usize, period: Duration) -> bool {
     let marked_at = fs::symlink_metadata(mark_path(runtime_dir, disk)).and_then(|mark| mark.modified());
-    marked_at.is_ok_and(|at| at.elapsed().unwrap_or_default() < REPORT_PERIOD)
+    marked_at.is_ok_and(|at| at.elapsed().unwrap_or_default() < period)
 }

@@ -122,7 +122,9 @@ async fn replicas_on(replication: &ReplicationManager, host: Uuid) -> Result<Vec
             .replicas(&RequestContext::generate())
             .await?
     };
-    Ok(replicas.into_iter().map(|replica| replica.id).collect())
+
+    let stored = replicas.into_iter().filter(|replica| !replica.is_shared);
+    Ok(stored.map(|replica| replica.id).collect())
 }
 
 /// Adds a host's backups to its snapshot.

@@ -19,6 +19,7 @@ use api::{
     TaskKind,
 };
 use futures::future::join_all;
+use pool_ops::failover::{self, Failover};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -156,12 +157,12 @@ impl ReplacementCoordinator {
         })
     }
 
-    /// Returns the replicas from which the instances of the `failed` hosts can continue.
-    async fn ownerless_replicas(
+    /// Returns how the instances of the `failed` hosts can continue from their replicas.
+    async fn plan_failovers(
         &self,
         survey: &PoolSurvey,
         failed: &[Uuid],
-    ) -> Result<Vec<PlacedReplica>, ApiError> {
+    ) -> Result<Vec<Failover<(Uuid, Client)>>, ApiError> {
         let hosts: Vec<Uuid> = survey.snapshots.iter().map(|snapshot| snapshot.host.id).collect();
         let list = |host: Uuid| async move {
             let replicas = self.client(host)?.replicas(&RequestContext::generate()).await?;
@@ -176,7 +177,10 @@ impl ReplacementCoordinator {
 
         let network = self.replication.cluster_network();
         replicas.retain(|(_, replica)| network.presence_of(replica.id) != Some(Presence::Deleted));
-        Ok(replicas)
+
+        let connect = |(host, replica)| Ok(((host, self.client(host)?), replica));
+        let listed: Result<_, ApiError> = replicas.into_iter().map(connect).collect();
+        Ok(failover::plan(listed?))
     }
 
     /// Returns what a replacement would do now.
@@ -190,7 +194,10 @@ impl ReplacementCoordinator {
         survey: &PoolSurvey,
         request: ReplaceHost,
     ) -> Result<(ReplacementPreview, ProtectionPreview), ApiError> {
-        let ownerless = self.ownerless_replicas(survey, &[request.host]).await?;
+        let failovers = self.plan_failovers(survey, &[request.host]).await?.into_iter();
+        let ownerless: Vec<PlacedReplica> = failovers
+            .map(|failover| (failover.host.0, failover.replica))
+            .collect();
         let protection = self
             .preview_protection(survey, &survey.change(request.host, &ownerless)?)
             .await?;

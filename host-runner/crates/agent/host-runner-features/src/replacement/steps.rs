@@ -245,21 +245,20 @@ impl Step<'_> {
         if !self.operation.has_failed {
             return Ok(Some(()));
         }
+
         let mut result = Ok(Some(()));
-        for (host, replica) in self
+        for failover in self
             .coordinator
-            .ownerless_replicas(survey, &self.operation.hosts)
+            .plan_failovers(survey, &self.operation.hosts)
             .await?
         {
-            let (client, request) = (
-                self.coordinator.client(host)?,
-                PromoteReplica::for_failover(!replica.is_stopped),
-            );
-            if let Err(error) = client
-                .promote_replica(&RequestContext::generate(), replica.id, request)
+            let options = PromoteReplica::for_failover(!failover.replica.is_stopped).into();
+            let context = RequestContext::generate();
+            if let Err((_, error)) = failover
+                .run(|(_, client)| client.clone(), &context, options)
                 .await
             {
-                let (instances, reason) = (replica.spec.name, ApiError::from(error).message);
+                let (instances, reason) = (failover.replica.spec.name.clone(), ApiError::from(error).message);
                 result = Err(ReplacementError::FailoverFailed { instances, reason }.into());
             }
         }

@@ -85,7 +85,7 @@ pub enum ReplicaCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// Start the instance of a failed host from its replica; later writes are lost
+    /// Start a failed host's instances from their replicas, or from their disks on shared storage
     #[command(after_long_help = include_str!("topics/failover.txt"))]
     Promote(ReplicaPromoteArgs),
     /// Delete a replica; it is made again while its instance replicates to that host
@@ -101,7 +101,15 @@ pub enum ReplicaCommand {
 #[derive(Debug, Args)]
 pub struct ReplicaPromoteArgs {
     #[command(flatten)]
-    pub instance: InstanceArgs,
+    pub target: TargetArgs,
+
+    /// Instance name or ID
+    #[arg(value_name = "INSTANCE", required_unless_present = "from")]
+    pub name: Option<String>,
+
+    /// Promote all instances of this failed host; those that were stopped stay stopped
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "force"])]
+    pub from: Option<String>,
 
     /// Promote even though the instance's host is up or another host has a newer replica
     #[arg(long)]

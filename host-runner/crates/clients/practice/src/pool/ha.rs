@@ -252,6 +252,8 @@ fn reconcile_instance(store: &mut ClusterStore, id: InstanceId, instance: &mut I
                     in_sync: None,
                     ownership_epoch: 0,
                     failed_host: None,
+                    has_storage_failed: false,
+                    shared_hosts: Vec::new(),
                 };
                 store.put_entry(id, entry);
             }

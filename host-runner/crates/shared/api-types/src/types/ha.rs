@@ -105,4 +105,9 @@ pub struct FailoverRecord {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_reset: bool,
+    /// Whether the host was up, and the storage of one of the instance's disks had failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub has_storage_failed: bool,
 }

@@ -70,6 +70,15 @@ pub enum Problem {
         /// The storage pools of the affected disks. `default` is the local disk.
         storages: Vec<String>,
     },
+    /// An instance has failed over to this host within the last day, because a storage of its former host had failed.
+    StorageFailover {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+        /// The name of the former host.
+        host: String,
+    },
     /// Other programs use so much memory that the instances cannot all fill theirs.
     MemoryOvercommitted {
         /// The memory that other programs use, in whole GiB.
@@ -469,6 +478,7 @@ impl Problem {
             | Self::PowerCut { id, .. }
             | Self::AppFailing { id, .. }
             | Self::InstanceIoErrors { id, .. }
+            | Self::StorageFailover { id, .. }
             | Self::MemoryShortage { id, .. }
             | Self::RestoreTestFailed { id, .. } => id.to_string(),
             Self::RevocationUnconfirmed { cause, .. } => format!("revocation {cause:?}"),

@@ -324,6 +324,12 @@ pub struct StoredReplica {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_deleted: bool,
+    /// Whether it is the instance's own disks on shared storage, which have every write. Each host that reaches them
+    /// lists it while the owner is down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_shared: bool,
 }
 
 /// Promotes a replica to an instance. Body of `POST /v1/copies/{id}/start`.

@@ -41,6 +41,12 @@ pub struct HaInstance<T> {
     /// The host that failed, while the instance is waiting to start from its replica.
     #[serde(rename = "lost", default, skip_serializing_if = "Option::is_none")]
     pub failed_host: Option<Uuid>,
+    /// Whether `failed_host` is up, and has given the instance up because its storage has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_storage_failed: bool,
+    /// The hosts that can start the instance from its own disks on shared storage, without a replica.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_hosts: Vec<Uuid>,
 }
 
 impl<T> HaInstance<T> {

@@ -287,31 +287,73 @@ pub fn lost_writes_s(copied_at_ms: i64, failed_at_ms: i64) -> u32 {
     u32::try_from(millis.div_ceil(1000)).unwrap_or(u32::MAX)
 }
 
+/// Returns `host` as a new owner for the instance, if it can be one.
+fn candidate<T>(
+    entry: &HaInstance<T>,
+    state: &ClusterState<T>,
+    reachable: &[Uuid],
+    host: Uuid,
+) -> Option<HaOwner> {
+    let is_candidate = host != entry.owner.host && reachable.contains(&host);
+    let epoch = *state.epochs.get(&host).filter(|_| is_candidate)?;
+    Some(HaOwner { host, epoch })
+}
+
+/// Returns the entry with which the replica's host takes the instance from its owner, if that host has a good replica.
+pub fn assign_to_replica<T: Clone>(
+    entry: &HaInstance<T>,
+    state: &ClusterState<T>,
+    reachable: &[Uuid],
+) -> Option<HaInstance<T>> {
+    let owner =
+        candidate(entry, state, reachable, entry.replica_host).filter(|_| !entry.is_replica_stale())?;
+    Some(HaInstance {
+        owner,
+        failed_host: Some(entry.owner.host),
+        ..entry.clone()
+    })
+}
+
+/// Returns the entry with which the next host that shares the instance's disks has its turn, because the present one
+/// has failed or cannot start it. The turns go round, so every such host gets one.
+pub fn assign_to_next_sharing<T: Clone>(
+    entry: &HaInstance<T>,
+    state: &ClusterState<T>,
+    reachable: &[Uuid],
+) -> Option<HaInstance<T>> {
+    let failed_host = entry.failed_host.unwrap_or(entry.owner.host);
+    let others = entry.shared_hosts.iter().filter(|host| **host != failed_host);
+    let candidates = others.filter_map(|host| candidate(entry, state, reachable, *host));
+
+    Some(HaInstance {
+        owner: candidates.min_by_key(|next| (next.host < entry.owner.host, next.host))?,
+        failed_host: Some(failed_host),
+        ..entry.clone()
+    })
+}
+
 /// Chooses the next owner of a failed host's instance: its replica host, or else its previous owner if that
-/// is back and the replica was never started. A synchronous instance goes only to a host that has all its writes.
+/// is back and the replica was never started, or else a host that shares its disks. A synchronous instance goes only
+/// to a host that has all its writes.
 fn choose_next_owner<T: Clone>(
     entry: &HaInstance<T>,
     state: &ClusterState<T>,
     reachable: &[Uuid],
 ) -> Option<HaInstance<T>> {
-    let owner = |host: Uuid| {
-        let is_candidate = host != entry.owner.host && reachable.contains(&host);
-        let epoch = *state.epochs.get(&host).filter(|_| is_candidate)?;
-        Some(HaOwner { host, epoch })
-    };
-    if let Some(owner) = owner(entry.replica_host).filter(|_| !entry.is_replica_stale()) {
-        return Some(HaInstance {
-            owner,
-            failed_host: Some(entry.owner.host),
-            ..entry.clone()
-        });
+    if let Some(next) = assign_to_replica(entry, state, reachable) {
+        return Some(next);
     }
     if entry.in_sync.is_some() {
         // The replica's host may have started the guest, and acknowledged writes, before it failed.
         return None;
     }
+
+    let previous_owner = (entry.failed_host).and_then(|host| candidate(entry, state, reachable, host));
+    let Some(owner) = previous_owner else {
+        return assign_to_next_sharing(entry, state, reachable);
+    };
     Some(HaInstance {
-        owner: owner(entry.failed_host?)?,
+        owner,
         failed_host: None,
         // Skip the epoch that the interrupted takeover may have claimed.
         ownership_epoch: entry.ownership_epoch.saturating_add(2),

@@ -433,6 +433,8 @@ fn ha_entry(owner: HaOwner, replica_host: Uuid, ownership_epoch: u32) -> HaInsta
         in_sync: None,
         ownership_epoch,
         failed_host: None,
+        has_storage_failed: false,
+        shared_hosts: Vec::new(),
     }
 }
 
@@ -613,6 +615,40 @@ fn synchronous_instance_goes_only_to_a_host_with_all_its_writes() {
     );
     // The replica's host fails too, and the former owner returns.
     assert_eq!(choose_next_owner(&failed_over, &state, &[owner.host]), None);
+}
+
+#[test]
+fn each_host_that_shares_the_disks_gets_its_turn() {
+    let [owner, replica, third, fourth, stranger] = [0, 1, 2, 3, 4].map(host_id);
+    let state = ClusterState {
+        epochs: [owner, replica, third, fourth, stranger]
+            .map(|host| (host, 1))
+            .into(),
+        ..ClusterState::default()
+    };
+    let local = ha_entry(
+        HaOwner {
+            host: owner,
+            epoch: 1,
+        },
+        replica,
+        0,
+    );
+    let shared = HaInstance {
+        shared_hosts: vec![replica, third, fourth],
+        ..local.clone()
+    };
+
+    let reachable = [third, fourth, stranger];
+    assert_eq!(choose_next_owner(&local, &state, &reachable), None);
+
+    let first = choose_next_owner(&shared, &state, &reachable);
+    let turns = std::iter::successors(first, |entry| assign_to_next_sharing(entry, &state, &reachable));
+    let turns: Vec<_> = turns
+        .take(3)
+        .map(|entry| (entry.owner.host, entry.failed_host))
+        .collect();
+    assert_eq!(turns, [third, fourth, third].map(|host| (host, Some(owner))));
 }
 
 #[test]

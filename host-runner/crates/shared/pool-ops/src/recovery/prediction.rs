@@ -11,8 +11,8 @@ use api::failover_rules::{FAILOVER_DELAY, HEARTBEAT_INTERVAL, MISSING_MEMBER_GRA
 use api::protection_rules::ReplicaHostDrawbacks;
 use api::storage_choice::display_name;
 use api::{
-    DiskSpec, HaState, HypervisorKind, Instance, InstanceProtection, InstanceReplication, ProtectionLoss,
-    RunState, STORE_HOSTS_MIN, Safeguard, SyncState, Timestamp,
+    ApiRevision, DiskSpec, HaState, HypervisorKind, Instance, InstanceProtection, InstanceReplication,
+    ProtectionLoss, RunState, STORE_HOSTS_MIN, Safeguard, SyncState, Timestamp,
 };
 use planner::Refusal;
 use uuid::Uuid;
@@ -395,8 +395,39 @@ impl<'a> HostFailure<'a> {
         (RecoveryOutcome::Failover { host, back_after_s }, data_loss, gap)
     }
 
-    /// Falls back on the instance's last backup.
-    fn assess_without_replica(&self, instance: &Instance, gap: RecoveryGap) -> Assessment {
+    /// Starts a running instance on a host that reaches all its disks, which needs no replica unless they are on Ceph.
+    fn start_from_shared_storage(&mut self, instance: &Instance) -> Option<Uuid> {
+        let (failed, disks) = (self.failed, &instance.spec.disks);
+        let is_capable = |host: &ObservedHost| host.info.revision() >= ApiRevision::V0_5;
+        let is_published = is_capable(failed) && !disks.iter().any(|disk| failed.is_on_ceph(disk));
+        if !instance.wanted_running || !is_published {
+            return None;
+        }
+
+        self.start_on_any(|survivor| {
+            let reaches_disks =
+                (disks.iter()).all(|disk| survivor.host.shared_storage(failed, disk).is_some());
+            is_capable(survivor.host) && reaches_disks && survivor.start_replica(failed, instance).is_ok()
+        })
+    }
+
+    /// Falls back on the instance's disks on shared storage, or else on its last backup.
+    fn assess_without_replica(&mut self, instance: &Instance, gap: RecoveryGap) -> Assessment {
+        if let Some(host) = self.start_from_shared_storage(instance) {
+            // With HA, such an instance gets its replication by itself.
+            let needs_only_ha = gap == RecoveryGap::NoReplica && self.cluster.ha_state().is_none();
+            let gap = if needs_only_ha {
+                RecoveryGap::HaDisabled
+            } else {
+                gap
+            };
+            return (
+                RecoveryOutcome::ManualFailover { host },
+                DataLoss::Nothing,
+                Some(gap),
+            );
+        }
+
         let backup = self.usable_backup(instance);
         let data_loss = if self.is_on_shared_storage(instance) {
             DataLoss::KeptOnSharedStorage

@@ -161,7 +161,7 @@ pub enum RecoveryOutcome {
     Failover { host: Uuid, back_after_s: u32 },
     /// Its service replaces it with a new member.
     Replaced { back_after_s: u32 },
-    /// A user can start it on the host that stores its replica.
+    /// A user can start it on this host, which stores its replica or reaches its disks.
     ManualFailover { host: Uuid },
     /// A user can restore it from a backup.
     Restore,
@@ -177,10 +177,9 @@ pub enum RecoveryOutcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum DataLoss {
-    /// It is stateless, its synchronous replica is in sync, or all its disks are on storage that the replica's
-    /// host shares.
+    /// It is stateless, its synchronous replica is in sync, or all its disks are on storage that its next host shares.
     Nothing,
-    /// It has no usable replica, but all its disks stay intact on shared storage.
+    /// No host could start it, but all its disks stay intact on shared storage.
     KeptOnSharedStorage,
     /// The writes since its replica or backup was taken.
     RecentWrites { seconds: u32 },

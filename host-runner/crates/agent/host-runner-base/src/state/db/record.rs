@@ -60,6 +60,9 @@ pub struct InstanceIntent {
     /// Replication settings and progress, if replication is enabled.
     #[serde(rename = "copy", default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationJob>,
+    /// Whether a user has disabled replication, so that the agent does not enable it for disks on shared storage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declines_replication: bool,
     /// The mirror of synchronous replication. It outlasts the replication job until it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<Mirror>,
@@ -378,6 +381,7 @@ impl InstanceIntent {
             epoch: 0,
             lineage: Lineage::default(),
             replication: None,
+            declines_replication: false,
             mirror: None,
             migration: None,
             superseded_by: None,
@@ -881,6 +885,13 @@ impl InstanceRecord {
     /// Returns whether the instance belongs to this host and is meant to stay in existence.
     pub fn is_resident(&self) -> bool {
         !self.intent.deleting && self.intent.superseded_by.is_none() && !self.is_incoming()
+    }
+
+    /// Returns whether the instance has data that is meant to outlive its host.
+    pub fn has_own_data(&self) -> bool {
+        let is_copy = self.intent.orphan_of.is_some() || self.intent.rehearsal.is_some();
+        let is_disposable = self.spec.placement.is_stateless_member() || api::is_throwaway(self.id);
+        !self.spec.disks.is_empty() && !is_copy && !is_disposable
     }
 
     /// Returns whether a migration has handed the instance over to another host of this pool.

@@ -320,25 +320,17 @@ pub fn probe(
         tracing::debug!(%error, dir = %root.display(), "cannot prune unused images");
     }
     let mut space = measure_space(root).map_err(|err| format!("its free space cannot be measured: {err}"))?;
-    let instances = fs::read_dir(data_path.join(INSTANCES_DIR))
+    space.occupied = list_instance_disk_dirs(&data_path)
         .into_iter()
-        .flatten()
-        .flatten();
-    let local_dirs = instances.filter(|entry| {
-        let name = entry.file_name();
-        let id = name.to_str().and_then(|name| name.get(..36));
-        id.and_then(|id| Uuid::parse_str(id).ok())
-            .is_some_and(|id| local_instances.contains(&id))
-    });
-    space.occupied = local_dirs
-        .map(|entry| disks::top_layer_usage(&entry.path()))
+        .filter(|(id, _)| local_instances.contains(id))
+        .map(|(_, dir)| disks::top_layer_usage(&dir))
         .sum();
     Ok(space)
 }
 
 /// Writes this host's heartbeat, which other hosts can see even if the network between them is down.
-pub fn write_heartbeat(root: &Path, host_id: Uuid) -> io::Result<()> {
-    let heartbeats_dir = data_dir(root).join(HEARTBEATS_DIR);
+pub fn write_heartbeat(data_path: &Path, host_id: Uuid) -> io::Result<()> {
+    let heartbeats_dir = data_path.join(HEARTBEATS_DIR);
     create_private_dir(&heartbeats_dir).map_err(|error| error.err)?;
     fs::write(
         heartbeats_dir.join(host_id.to_string()),
@@ -371,6 +363,16 @@ pub fn local_space(dir: &Path) -> Option<String> {
 /// Returns the directory of an instance's disks, given the name recorded in its state directory.
 pub fn instance_disk_dir(data_path: &Path, name: &str) -> PathBuf {
     data_path.join(INSTANCES_DIR).join(name)
+}
+
+/// Lists the directories of all hosts' instances and replicas, each with its instance's ID.
+pub fn list_instance_disk_dirs(data_path: &Path) -> Vec<(Uuid, PathBuf)> {
+    let entries = fs::read_dir(data_path.join(INSTANCES_DIR)).into_iter().flatten();
+    let identify = |entry: fs::DirEntry| {
+        let id = Uuid::parse_str(entry.file_name().to_str()?.get(..36)?).ok()?;
+        Some((id, entry.path()))
+    };
+    entries.flatten().filter_map(identify).collect()
 }
 
 /// Returns the storage pool's copy of an image's disk, creating it if necessary.

@@ -26,7 +26,7 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use self::definition::StorageDefinition;
 use self::layout::UnsuitableDirectory;
-pub use self::layout::{instance_disk_dir, read_heartbeat};
+pub use self::layout::{instance_disk_dir, list_instance_disk_dirs, read_heartbeat, write_heartbeat};
 pub use self::local::LocalStorages;
 pub use self::membership::RemovedStorage;
 use self::probe::{CEPH_POLL_INTERVAL, Measurement, ProbeOutcome};

@@ -105,7 +105,7 @@ pub fn run(
         file_expiry_time(layout::UNUSED_IMAGE_RETENTION),
     );
     if let Some(heartbeat_host) = heartbeat_host.filter(|_| result.is_ok())
-        && let Err(error) = layout::write_heartbeat(&config.path, heartbeat_host)
+        && let Err(error) = layout::write_heartbeat(&layout::data_dir(&config.path), heartbeat_host)
     {
         tracing::debug!(%error, storage = config.name, "cannot write the heartbeat to the storage pool");
     }

@@ -2,6 +2,7 @@
 //! It works even if the agent has hung or died.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -61,20 +62,25 @@ pub fn run(args: &GuardArgs) -> ExitCode {
         // Without a clock, the lease cannot be shown to last, so it counts as expired.
         let remaining = clock::now().map_or(Duration::ZERO, |now| expiry.saturating_sub(now));
         if remaining.is_zero() {
-            // Write the marker first, so that the agent does not mistake the kill for a crash.
-            let marked = fs::write(&args.ended, args.guest.to_string());
-            let killed = pidfd_send_signal(&guest, Signal::KILL);
-            return if marked.is_ok() && killed.is_ok() {
-                ExitCode::SUCCESS
-            } else {
-                ExitCode::FAILURE
-            };
+            return kill_marked(&guest, args).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
         }
 
         if wait_for_exit(&guest, remaining) {
             return ExitCode::SUCCESS;
         }
     }
+}
+
+/// Kills the guest now, as its guard would when its lease expires. Fails unless that process is the guest.
+pub fn fence(args: &GuardArgs) -> io::Result<()> {
+    kill_marked(&open_guest_pidfd(args).ok_or(io::ErrorKind::NotFound)?, args)
+}
+
+fn kill_marked(guest: &OwnedFd, args: &GuardArgs) -> io::Result<()> {
+    // Write the marker first, so that the agent does not mistake the kill for a crash.
+    let marked = fs::write(&args.ended, args.guest.to_string());
+    pidfd_send_signal(guest, Signal::KILL)?;
+    marked
 }
 
 /// Opens a pidfd for the guest, unless its PID has been reused.

@@ -77,11 +77,18 @@ impl LeaseManager {
     /// # Errors
     /// Fails if the lease file cannot be written. The guard then kills the guest at the previous expiry.
     pub fn extend(&self, id: Uuid, expiry: Duration) -> Result<(), FileError> {
+        self.extend_locked(&mut self.expiries(), id, expiry)
+    }
+
+    /// The lock is held during the write: an older heartbeat may arrive last and must not shorten the lease.
+    fn extend_locked(
+        &self,
+        expiries: &mut BTreeMap<Uuid, Duration>,
+        id: Uuid,
+        expiry: Duration,
+    ) -> Result<(), FileError> {
         create_private_dir(&self.dir)?;
         let path = self.path(id, "until");
-
-        // Hold the lock during the write: an older heartbeat may arrive last and must not shorten the lease.
-        let mut expiries = self.expiries();
         if expiries.get(&id).is_some_and(|current| *current >= expiry) {
             return Ok(());
         }
@@ -102,17 +109,28 @@ impl LeaseManager {
 
     /// Extends every existing lease for which `should_renew` returns true.
     pub fn renew(&self, expiry: Duration, should_renew: impl Fn(Uuid) -> bool) {
-        let ids: Vec<Uuid> = self
-            .expiries()
-            .keys()
-            .copied()
-            .filter(|id| should_renew(*id))
-            .collect();
+        // Under one lock, so that a lease which is revoked meanwhile stays so.
+        let mut expiries = self.expiries();
+        let ids: Vec<Uuid> = expiries.keys().copied().filter(|id| should_renew(*id)).collect();
         for id in ids {
-            if let Err(error) = self.extend(id, expiry) {
+            if let Err(error) = self.extend_locked(&mut expiries, id, expiry) {
                 tracing::error!(instance = %id, error = &error as &dyn std::error::Error, "cannot renew the lease; the guest may be fenced early");
             }
         }
+    }
+
+    /// Ends an instance's lease and kills its guest, the process `guest_pid`. It starts again only under a new lease.
+    pub fn revoke(&self, id: Uuid, guest_pid: u32) -> Result<(), FileError> {
+        // First, so that the reconciler does not restart the guest.
+        self.expiries().remove(&id);
+
+        let args = guard::GuardArgs {
+            guest: guest_pid.cast_signed(),
+            lock: self.files.lock_path(id),
+            until: self.path(id, "until"),
+            ended: self.path(id, "ended"),
+        };
+        guard::fence(&args).map_err(file_error("kill the guest that locks", &args.lock))
     }
 
     /// Returns whether the instance has a valid lease or needs none.

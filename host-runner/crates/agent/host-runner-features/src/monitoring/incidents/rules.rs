@@ -326,9 +326,12 @@ fn advance_missing_instance(affected: &mut AffectedInstance, failed_host: Uuid, 
         // Its new host has failed too, which is another incident.
         return;
     }
-    let (owner, replica) = (entry.owner.host, entry.replica_host);
+    let is_up = |host: &Uuid| store.heartbeats.contains_key(host) && !seen.outages.contains_key(host);
+    let candidates = std::iter::once(&entry.replica_host).chain(&entry.shared_hosts);
+    let next_host = candidates.copied().find(is_up);
+
+    let (owner, replica) = (entry.owner.host, next_host.unwrap_or(entry.replica_host));
     let reachable = store.heartbeats.len().saturating_sub(seen.outages.len());
-    let is_replica_up = store.heartbeats.contains_key(&replica) && !seen.outages.contains_key(&replica);
     affected.host = seen.named(if owner == failed_host { replica } else { owner });
     affected.error = None;
     affected.state = if owner != failed_host {
@@ -352,7 +355,7 @@ fn advance_missing_instance(affected: &mut AffectedInstance, failed_host: Uuid, 
         AffectedState::ReplicaStale
     } else if is_failover_suspended(seen.outages.len(), reachable) {
         AffectedState::FailoverSuspended
-    } else if is_replica_up {
+    } else if next_host.is_some() {
         AffectedState::Waiting
     } else {
         AffectedState::ReplicaUnreachable

@@ -57,6 +57,8 @@ impl Scenario {
             in_sync: None,
             ownership_epoch: 0,
             failed_host: None,
+            has_storage_failed: false,
+            shared_hosts: Vec::new(),
         };
         let outage = Outage {
             id: Uuid::from_u128(100),

@@ -148,7 +148,12 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     }
     if let Some(failover) = &instance.recovered {
         let (host, at, taken_at) = (agent.name_of(failover.from), failover.at.0, failover.copied_at.0);
-        let value = format!("from {host} at {at:.0}, with the replica of {taken_at:.0}");
+        let cause = if failover.has_storage_failed {
+            ", whose storage had failed,"
+        } else {
+            ""
+        };
+        let value = format!("from {host}{cause} at {at:.0}, with the replica of {taken_at:.0}");
         row("LAST FAILOVER", value);
     }
     row("ORPHAN OF", instance.left_of.clone().unwrap_or_default());
