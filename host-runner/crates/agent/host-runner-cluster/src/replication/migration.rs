@@ -223,8 +223,11 @@ impl ReplicationManager {
                 // The unreachable destination may have claimed the next epoch. Skip it, so that the
                 // destination yields when it returns.
                 record.intent.epoch = record.intent.epoch.saturating_add(1);
-                self.claim_ownership(&mut record, current.complete_term(now()));
-                // It may also have written to the disks on Ceph, which the paused guest's memory then
+                // It may have run the guest too, for which these disks are then a step back.
+                record.intent.lineage.record_rollback(Uuid::now_v7(), now());
+                let base = record.complete_term(now());
+                self.claim_ownership(&mut record, base);
+                // That guest may have written to the disks on Ceph, which the paused guest's memory then
                 // contradicts.
                 if record.intent.wanted_running && self.has_ceph_disks(current) {
                     record.intent.power_on();

@@ -322,3 +322,25 @@ fn rollback_starts_a_branch_and_still_replaces_the_replica() {
         OfferVerdict::Accept
     );
 }
+
+#[test]
+fn branch_outlasts_the_bounded_lineage() {
+    let migrated = taken_over(&created(), claim(1, B), true);
+    let restored = taken_over(&migrated, claim(2, C), false);
+
+    let mut version = restored.clone();
+    for epoch in 3..200 {
+        version = taken_over(&version, claim(epoch, B), true);
+        assert_eq!(version.lineage.branch(), restored.lineage.branch(), "{epoch}");
+    }
+    assert_eq!(version.lineage.ancestors.len(), Lineage::ANCESTORS_MAX);
+}
+
+#[test]
+fn rollback_of_data_that_never_left_its_host_starts_a_branch_too() {
+    let mut lineage = Lineage::default();
+    lineage.record_rollback(Uuid::now_v7(), second(0));
+
+    assert_ne!(lineage.branch(), Lineage::default().branch());
+    assert_eq!(lineage.sequence, 0, "its start needs no ownership check");
+}

@@ -116,8 +116,8 @@ pub struct ManifestPublisher {
 /// The latest manifest write for one instance.
 #[derive(Debug)]
 struct Publication {
-    /// The spec generation, the snapshots and the age of the firmware state that were published.
-    version: (u32, Vec<Uuid>, [Option<SystemTime>; 2]),
+    /// The spec generation, the branch, the snapshots and the age of the firmware state that were published.
+    version: (u32, Uuid, Vec<Uuid>, [Option<SystemTime>; 2]),
     /// A rollback changes a container's image and writable layer in this, and may leave the version as it is.
     hardware: BTreeMap<String, serde_json::Value>,
     write: Option<BlockingTask<Result<(), FileError>>>,
@@ -140,6 +140,7 @@ impl ManifestPublisher {
                 .filter(|snapshot| snapshot.is_user_snapshot());
             let version = (
                 record.generation,
+                record.intent.lineage.branch(),
                 snapshots.map(|snapshot| snapshot.info.id).collect(),
                 firmware_state::modification_times(&files.state_dir(record.id)),
             );
@@ -259,6 +260,9 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
         .iter()
         .filter_map(|(dir, _)| read_published(dir, record));
     let published = published.max_by_key(|published| published.generation);
+    let was_rolled_back = published.as_ref().is_some_and(|owner| {
+        owner.intent.rollback_to.is_some() || owner.intent.lineage.branch() != record.intent.lineage.branch()
+    });
 
     if let Some(published) = &published {
         record.generation = published.generation;
@@ -317,7 +321,8 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
     }
     CurrentDisks {
         dirs,
-        is_complete,
+        // A rollback that the replica has not heard of has discarded writes, so the failover must start a branch.
+        is_complete: is_complete && !was_rolled_back,
         uses_mirror: false,
     }
 }
@@ -359,6 +364,25 @@ mod tests {
         let current = merge_current_state(&mut replica, &[(nas.path().to_owned(), "nas".to_owned())]);
         assert_eq!(layout(&replica), [(128, Some("nas")), (32, Some("nas"))]);
         assert!(current.is_complete);
+    }
+
+    #[test]
+    fn disks_that_were_rolled_back_since_the_replication_lack_writes() {
+        let nas = tempfile::tempdir().unwrap();
+        create_disk(nas.path(), "disk.raw", Mib(64));
+        let replica = record(512, 64);
+        let is_complete = |owner: &InstanceRecord| {
+            InstanceManifest::from_record(owner).write(nas.path()).unwrap();
+            let locations = [(nas.path().to_owned(), "nas".to_owned())];
+            merge_current_state(&mut replica.clone(), &locations).is_complete
+        };
+
+        let mut owner = replica.clone();
+        assert!(is_complete(&owner));
+
+        let lineage = &mut owner.intent.lineage;
+        lineage.record_rollback(Uuid::now_v7(), api::Timestamp::default());
+        assert!(!is_complete(&owner));
     }
 
     #[test]

@@ -53,30 +53,25 @@ impl Lineage {
 
     /// Starts a new term whose data continues from `base`.
     pub fn start_term(&mut self, base: Ancestor, term: Uuid) {
-        self.ancestors.push(base);
-        let excess = self.ancestors.len().saturating_sub(Self::ANCESTORS_MAX);
-        self.ancestors.drain(..excess);
-
-        self.term = term;
+        self.push_term(base, term);
         // Zero would mean that no other host or backup ever had the data.
         self.sequence = self.sequence.max(1);
     }
 
     /// Starts a new term, and with it a new [branch](Self::branch), because the disks were rolled back.
     pub fn record_rollback(&mut self, term: Uuid, now: Timestamp) {
-        if self.sequence == 0 {
-            // No backup has the discarded data.
-            return;
+        // The user has chosen to discard what the replicas have, so their checkpoints count as included. Data that has
+        // never left its host stays at zero.
+        if self.sequence > 0 {
+            self.sequence = self.sequence.saturating_add(1);
         }
 
-        // The user has chosen to discard what the replicas have, so their checkpoints count as included.
-        self.sequence = self.sequence.saturating_add(1);
         let checkpoint = Checkpoint {
             term: self.term,
             sequence: self.sequence,
             taken_at: now,
         };
-        self.start_term(
+        self.push_term(
             Ancestor {
                 checkpoint,
                 is_complete: false,
@@ -88,12 +83,29 @@ impl Lineage {
     /// Returns the term that began when the data last went back, in a lossy failover, a rollback or a restore; nil if
     /// it never has. Within a branch, each state of the disks continues the one before.
     pub fn branch(&self) -> Uuid {
-        let Some(last_loss) = self.ancestors.iter().rposition(|ancestor| !ancestor.is_complete) else {
+        let Some(last_loss) = self.last_loss() else {
             return Uuid::nil();
         };
         self.ancestors
             .get(last_loss + 1)
             .map_or(self.term, |next| next.checkpoint.term)
+    }
+
+    fn last_loss(&self) -> Option<usize> {
+        self.ancestors.iter().rposition(|ancestor| !ancestor.is_complete)
+    }
+
+    fn push_term(&mut self, base: Ancestor, term: Uuid) {
+        self.ancestors.push(base);
+        self.term = term;
+
+        // The last loss and the term after it name the branch, which no number of migrations may change.
+        let excess = self.ancestors.len().saturating_sub(Self::ANCESTORS_MAX);
+        let kept = self.last_loss().map_or(excess, |last_loss| last_loss.min(excess));
+        if kept < excess {
+            self.ancestors.drain(kept + 2..excess + 2);
+        }
+        self.ancestors.drain(..kept);
     }
 }
 
