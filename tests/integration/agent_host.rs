@@ -126,6 +126,20 @@ impl AgentHost {
         outcome.unwrap_or_else(|err| panic!("{err}; last seen: {last:?}\nagent log:\n{}", self.agent.log()))
     }
 
+    /// Returns the VM generation ID that QEMU was given for a running guest, and checks that the API reports it.
+    pub async fn vm_generation_id(&self, id: Uuid) -> Uuid {
+        let [pid] = self.netns.find_processes(&format!("\0-uuid\0{id}\0"))[..] else {
+            panic!("instance {id} does not have exactly one QEMU");
+        };
+        let arguments = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("QEMU is running");
+        let mut arguments = arguments.split('\0');
+        let given = arguments.find_map(|argument| argument.strip_prefix("vmgenid,guid=")?.parse().ok());
+
+        let instance = self.client.instance(&self.context, id).await;
+        assert_eq!(instance.expect("instance exists").vm_generation_id, given);
+        given.expect("guest has the device")
+    }
+
     /// Opens the instance's console and logs in.
     pub async fn shell(&self, id: Uuid) -> GuestStream {
         let mut console = self

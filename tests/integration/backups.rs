@@ -1,5 +1,6 @@
 //! Backup and restore of instance disks, on the original host and on another host.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use api::client::ClientError;
@@ -160,12 +161,14 @@ async fn backup_restores_locally_and_on_another_host_with_the_recovery_key() {
     );
 
     // Restore as a new instance next to the original.
+    let mut generations = BTreeSet::from([atlas.vm_generation_id(id).await]);
     restore_and_wait(&atlas, first, &default_location, Some("web-old"))
         .await
         .expect("backup is restored under a new name");
     let copy_id = find_instance_id(&atlas, "web-old").await;
     atlas.wait_until_ready(copy_id).await;
     assert!(read_marker(&atlas, copy_id).await.contains("first"));
+    assert!(generations.insert(atlas.vm_generation_id(copy_id).await));
 
     // Restore in place. The replaced instance is preserved under another name.
     write_marker(&atlas, id, "third").await;
@@ -174,6 +177,7 @@ async fn backup_restores_locally_and_on_another_host_with_the_recovery_key() {
         .expect("backup is restored in place");
     atlas.wait_until_ready(id).await;
     assert!(read_marker(&atlas, id).await.contains("second"));
+    assert!(generations.insert(atlas.vm_generation_id(id).await));
     let replaced_id = find_instance_id(&atlas, "web-1-before").await;
     atlas
         .client
@@ -182,6 +186,7 @@ async fn backup_restores_locally_and_on_another_host_with_the_recovery_key() {
         .expect("replaced instance starts");
     atlas.wait_until_ready(replaced_id).await;
     assert!(read_marker(&atlas, replaced_id).await.contains("third"));
+    assert!(generations.insert(atlas.vm_generation_id(replaced_id).await));
 
     // A host that never had the instance can restore it, but only with the correct recovery key.
     let with_key = |private: String| BackupLocation {
@@ -208,6 +213,7 @@ async fn backup_restores_locally_and_on_another_host_with_the_recovery_key() {
         .expect("backup is restored on borea");
     borea.wait_until_ready(id).await;
     assert!(read_marker(&borea, id).await.contains("first"));
+    assert!(generations.insert(borea.vm_generation_id(id).await));
 }
 
 /// Waits until an in-place restore has begun to shut down the existing instance.

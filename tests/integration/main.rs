@@ -90,5 +90,6 @@ mod tasks;
 mod tpm;
 mod updates;
 mod users;
+mod vm_generation_id;
 mod wake_on_lan;
 mod web_console;

@@ -305,6 +305,7 @@ async fn assert_rollback_resumes(host: &AgentHost, instance: &Instance) {
 
     let resumes = || host.agent.log().matches("resumed the guest").count();
     let resumes_before = resumes();
+    let generation = host.vm_generation_id(id).await;
 
     let options = api::RollBack {
         discard: true,
@@ -314,6 +315,7 @@ async fn assert_rollback_resumes(host: &AgentHost, instance: &Instance) {
     requested.await.expect("rollback is accepted");
     let has_resumed = |current: &Instance| current.state == RunState::Running && resumes() > resumes_before;
     wait_for_instance(host, id, "the guest has resumed from the snapshot", has_resumed).await;
+    assert_ne!(host.vm_generation_id(id).await, generation);
 
     let dir = host.agent.state_dir().join(format!("instances/{id}"));
     assert!(dir.join(format!("memory-{snapshot}")).exists());
@@ -386,12 +388,14 @@ async fn live_migration_preserves_memory_disk_and_address() {
     let setup_command =
         "echo held > /remembered; (while :; do date +%s >> /data/beats; sync; sleep 0.1; done &)";
     run_in_guest(&mut atlas.shell(id).await, setup_command).await;
+    let generation = atlas.vm_generation_id(id).await;
     let route = [&atlas, &borea, &atlas];
     for (leg, pair) in route.windows(2).enumerate() {
         let [source, destination] = pair else { panic!() };
         write_marker(source, id, &format!("leg-{leg}")).await;
         migrate(source, destination, id).await;
         let after = destination.wait_until_ready(id).await;
+        assert_eq!(destination.vm_generation_id(id).await, generation);
         assert_eq!(
             after.address.expect("instance has an address").to_string(),
             address

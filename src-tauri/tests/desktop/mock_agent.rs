@@ -805,6 +805,7 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         cpu_model: None,
         cpu_features: Vec::new(),
         has_outdated_cpu: false,
+        vm_generation_id: None,
         restored: None,
         restoring: None,
         rehearsal: None,

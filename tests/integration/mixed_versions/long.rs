@@ -12,6 +12,7 @@ use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 use crate::backup_jobs::{daily_job, wait_for_job_count};
 use crate::backups::daily_backup_config;
 use crate::cluster_setup::{CLUSTER_TIMEOUT, connect_pool};
+use crate::migration::migrate;
 use crate::updates::stand_ins::{
     cli_error, cli_ok, host_with_stand_ins, restart_agent, start_agent, take_request,
 };
@@ -216,6 +217,28 @@ async fn instance_migrates_and_replicates_to_the_release_and_back() {
         .await;
         assert_eq!(arrived.spec, before, "on {name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guest_migrates_live_to_the_release_only_without_a_vm_generation_id() {
+    let (hosts, _switch) = mixed_pool().await;
+    let [current, released] = &hosts;
+    let id = released.create_instance("dc", None).await;
+    let started_at = released.wait_until_ready(id).await.started_at;
+
+    for (source, destination) in [(released, current), (current, released), (released, current)] {
+        migrate(source, destination, id).await;
+        let arrived = destination.wait_until_ready(id).await;
+        assert_eq!((arrived.started_at, arrived.vm_generation_id), (started_at, None));
+    }
+
+    cli_ok(current, &words("instance stop dc --force --yes --wait"));
+    cli_ok(current, &words("instance start dc --wait"));
+    current.wait_until_ready(id).await;
+    current.vm_generation_id(id).await;
+
+    let refusal = cli_error(current, &words("instance migrate dc --to machine-2"));
+    assert!(refusal.contains("VM generation ID"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,6 +31,11 @@ export function canPreviewOutage({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;
 }
 
+/** Whether the host's agent would start a guest without its VM generation ID. */
+export function lacksVmGenerationId({ host }: PoolHost): boolean {
+  return host !== null && (host.api_revision ?? 0) < REVISION_V0_5;
+}
+
 /** Whether the host's agent can run a copy in a rehearsal. */
 export function canRehearse({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;

@@ -197,6 +197,9 @@ it('migrates a running instance live unless its CPU or clipboard prevents it', (
   ).toBeUndefined();
   const plugged = { ...runningOn('qemu'), migration_blocker: 'hotplugged_disk' as const };
   expect(migrationRestartReason(plugged, source, source)?.key).toBe('migration.restart.blocker');
+  const withId = { ...runningOn('qemu'), vm_generation_id: web.id };
+  const atRevision = (revision: number) => (source.host ? { ...source, host: { ...source.host, api_revision: revision } } : source);
+  expect([5, 6].map((revision) => migrationRestartReason(withId, source, atRevision(revision))?.key)).toEqual(['migration.restart.agent', undefined]);
   const desktop = { ...runningOn('qemu'), has_screen: true };
   const cloud = { ...desktop, spec: { ...desktop.spec, first_boot: { user: 'ada', ssh_keys: [] } } };
   expect([desktop, cloud].map((instance) => migrationRestartReason(instance, source, source)?.key)).toEqual(['migration.restart.clipboard', undefined]);

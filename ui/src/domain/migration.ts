@@ -2,6 +2,7 @@
 
 import type { HostInfo, Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
+import { lacksVmGenerationId } from './agentRevision';
 import { findMissingCephStorage } from './cephDisks';
 import { reservedMib } from './elastic';
 import { hasPassthrough } from './hardware';
@@ -204,6 +205,7 @@ export function migrationRestartReason(instance: Instance, source: PoolHost, des
   if (hasPassthrough(instance.spec)) return { key: 'migration.restart.passthrough' };
   if (hasClipboard(instance)) return { key: 'migration.restart.clipboard' };
   if (instance.migration_blocker !== undefined) return { key: 'migration.restart.blocker' };
+  if (instance.vm_generation_id !== undefined && lacksVmGenerationId(destination)) return { key: 'migration.restart.agent' };
   const [sourceInfo, destinationInfo] = [source.host, destination.host];
   if (!sourceInfo || !destinationInfo) return undefined;
   const isEmulated = !sourceInfo.hardware_virtualization.available;

@@ -8,6 +8,7 @@ export const hardware = {
   'hardware.keys_other': '{{count}} keys for the user {{user}}',
   'hardware.default': 'Default',
   'hardware.default.is': 'Default ({{value}})',
+  'hardware.vm_generation_id': 'VM generation ID: {{id}}',
   'hardware.started_with': 'Last started with {{value}}',
   'hardware.only_qemu': 'QEMU is the only hypervisor on this host.',
   'hardware.line.pending': 'The change stays pending until the instance is restarted or shut down.',

@@ -15,6 +15,7 @@ export const migration = {
   'migration.restart.passthrough': 'A restart is required because the instance uses a device or a folder of its host.',
   'migration.restart.clipboard': 'A restart is likely: most QEMU versions cannot live-migrate a guest with a shared clipboard.',
   'migration.restart.blocker': 'A restart is required because the guest has a device that cannot migrate, such as a disk that was added while it ran.',
+  'migration.restart.agent': 'A restart is required because the agent on the destination cannot keep the VM generation ID. Upgrade that agent first.',
   'migration.restart.cpu': 'A restart is required because the two hosts have different CPUs.',
   'migration.line.offline': 'Offline migration. The instance keeps its disk and its pool IP address.',
   'migration.storage': 'The disk is transferred from {{storage}} to the local disk of {{host}}.',

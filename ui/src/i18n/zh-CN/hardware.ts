@@ -11,6 +11,7 @@ export const hardware: InWords<typeof english> = {
   'hardware.keys_other': '用户 {{user}} 有 {{count}} 个公钥',
   'hardware.default': '默认',
   'hardware.default.is': '默认（{{value}}）',
+  'hardware.vm_generation_id': '虚拟机生成 ID：{{id}}',
   'hardware.started_with': '上次启动时使用 {{value}}',
   'hardware.only_qemu': '此主机上只有 QEMU 一种虚拟化引擎。',
   'hardware.line.pending': '更改将处于待生效状态，直到实例重启或关机。',

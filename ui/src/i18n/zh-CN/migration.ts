@@ -15,6 +15,7 @@ export const migration: InWords<typeof english> = {
   'migration.restart.passthrough': '实例使用了主机的设备或文件夹，因此需要重启。',
   'migration.restart.clipboard': '很可能需要重启：大多数 QEMU 版本无法实时迁移启用了共享剪贴板的客户机。',
   'migration.restart.blocker': '客户机带有无法迁移的设备（例如运行期间添加的磁盘），因此需要重启。',
+  'migration.restart.agent': '目标主机上的代理无法保留虚拟机生成 ID，因此需要重启。请先升级该代理。',
   'migration.restart.cpu': '两台主机的 CPU 不同，因此需要重启。',
   'migration.line.offline': '离线迁移。实例的磁盘和资源池 IP 地址保持不变。',
   'migration.storage': '磁盘将从 {{storage}} 传输到 {{host}} 的本地磁盘。',

@@ -7,8 +7,8 @@ use std::fmt;
 
 use crate::cpu_compatibility::MigrationCpus;
 use crate::{
-    ApiError, ErrorCode, HardwareSupport, HostInfo, HostSnapshot, HypervisorKind, Instance, MigrationBlocker,
-    PlannedMigration,
+    ApiError, ApiRevision, ErrorCode, HardwareSupport, HostInfo, HostSnapshot, HypervisorKind, Instance,
+    MigrationBlocker, PlannedMigration,
 };
 
 /// The obstacle between a host that emulates its guests and one that does not.
@@ -96,7 +96,22 @@ pub fn guest_obstacle(instance: &Instance) -> Option<&'static str> {
     }
 }
 
+/// Returns why the destination's agent cannot continue a guest, if it would not give it the same devices.
+pub fn agent_obstacle(instance: &Instance, destination: &HostInfo) -> Option<String> {
+    let lacks_device = instance.vm_generation_id.is_some() && destination.revision() < ApiRevision::V0_5;
+    lacks_device.then(|| {
+        format!(
+            "the agent on {} must be upgraded to keep the guest's VM generation ID",
+            destination.hostname
+        )
+    })
+}
+
 fn host_obstacle(instance: &Instance, source: &HostInfo, destination: &HostInfo) -> Option<String> {
+    if let Some(obstacle) = agent_obstacle(instance, destination) {
+        return Some(obstacle);
+    }
+
     let is_accelerated = source.hardware_virtualization.available;
     if is_accelerated != destination.hardware_virtualization.available {
         return Some(MIXED_ACCELERATION.to_owned());

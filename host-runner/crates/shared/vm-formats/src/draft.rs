@@ -143,14 +143,14 @@ impl Draft {
         }
     }
 
-    /// Notes the loss of the VM generation ID, which only Windows acts on.
-    pub fn omit_generation_id(&mut self, subject: &str) {
+    /// Notes that the instance, being a copy, has another VM generation ID. Only on Windows does that matter.
+    pub fn replace_generation_id(&mut self, subject: &str) {
         if self.is_windows() {
-            self.notes.dropped(
+            self.notes.changed(
                 ImportTopic::Setting,
                 subject,
-                "The instance has no VM generation ID. If the guest is a domain controller, never roll it back to \
-                 a snapshot.",
+                "The instance gets a new VM generation ID, so a domain controller takes itself for restored and \
+                 catches up with the others. If the domain has several, import one at a time.",
             );
         }
     }

@@ -69,7 +69,7 @@ fn read_identity(domain: Element<'_>, draft: &mut Draft) -> Result<(), FormatErr
         _ => domain.find("features/hyperv").map(|_| GuestOs::Windows),
     };
     if domain.find("genid").is_some() {
-        draft.omit_generation_id("genid");
+        draft.replace_generation_id("genid");
     }
     if domain
         .attribute_at("os/smbios", "mode")

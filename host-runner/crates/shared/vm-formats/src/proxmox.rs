@@ -126,7 +126,7 @@ fn read_system(config: &mut Config, draft: &mut Draft) -> Result<(), FormatError
         .transpose()?;
     smbios.omit_rest("base64", draft);
     if config.take("vmgenid").is_some_and(|id| !is_off(&id)) {
-        draft.omit_generation_id("vmgenid");
+        draft.replace_generation_id("vmgenid");
     }
     let mut display = config.take_properties("vga", "type");
     if let Some(model) = display

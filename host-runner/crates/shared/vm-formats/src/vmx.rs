@@ -231,7 +231,7 @@ fn read_system(settings: &mut Settings, draft: &mut Draft) -> Result<(), FormatE
     }
     settings.take("vm.genidx");
     if settings.take("vm.genid").is_some() {
-        draft.omit_generation_id("vm.genid");
+        draft.replace_generation_id("vm.genid");
     }
     if settings.take("checkpoint.vmstate").is_some() {
         draft.notes.suspended("checkpoint.vmState");

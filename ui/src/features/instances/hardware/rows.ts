@@ -84,6 +84,7 @@ function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] 
   const range = hotplug
     ? i18n.t('elastic.range', { vcpus: hotplug.vcpus_max, min: hotplug.memory_min_mib, max: hotplug.memory_max_mib })
     : i18n.t('elastic.off');
+  const generationId = instance.vm_generation_id && i18n.t('hardware.vm_generation_id', { id: instance.vm_generation_id });
   const hasScsi = hardware.scsi_controller !== undefined || hardware.disks?.some(({ bus }) => bus === 'scsi') === true;
   return [
     single('processor', processor, startedWith(instance.cpu_model, hardware.cpu_model)),
@@ -96,7 +97,7 @@ function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] 
     chosen('os'),
     chosen('clock'),
     single('boot_order', hardware.boot_order ? bootOrder : defaultLabel(bootOrder || undefined, i18n)),
-    single('smbios', hardware.smbios_uuid ?? defaultLabel(instance.id, i18n)),
+    single('smbios', hardware.smbios_uuid ?? defaultLabel(instance.id, i18n), generationId),
     ...(setup ? [single('windows_setup', joinDetails(setup.user, setup.locale, setup.edition))] : []),
   ];
 }

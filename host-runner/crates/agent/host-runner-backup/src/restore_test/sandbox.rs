@@ -172,6 +172,8 @@ impl Sandbox {
         let mut config = LaunchConfig {
             id: restored.id,
             name: spec.name.clone(),
+            // Like any restored guest, it must find that it has gone back in time.
+            vm_generation_id: Uuid::now_v7(),
             vcpus: spec.vcpus,
             memory: spec.memory_mib,
             boot: restored.boot.clone(),

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream as StdStream;
 use std::time::{Duration, Instant};
 
 use api::client::{Client, GuestStream, RequestContext};
-use api::migration_rules::guest_obstacle;
+use api::migration_rules::{agent_obstacle, guest_obstacle};
 use api::{HypervisorKind, MigrationChannel, MigrationPhase, PrepareMigration};
 use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::UnixStream;
@@ -157,6 +157,9 @@ impl ReplicationManager {
         // The destination gets the present manifest, which may be newer than its replica's.
         let destination = client.snapshot(&RequestContext::generate()).await?.host;
         self.check_host_keeps(&destination, record)?;
+        if let Some(obstacle) = agent_obstacle(&record.to_api(), &destination) {
+            return Ok(MigrationOutcome::Unsupported(obstacle));
+        }
         check_can_lend(&client, record).await?;
 
         // This request starts a hypervisor on the destination, which ends it by itself if this host gives up.

@@ -180,6 +180,8 @@ pub struct LaunchConfig {
     pub id: Uuid,
     /// Instance name, which is passed to the guest.
     pub name: String,
+    /// The VM generation ID, for a guest that gets the device.
+    pub vm_generation_id: Uuid,
     /// Number of vCPUs.
     pub vcpus: u32,
     /// Guest memory size.
@@ -500,6 +502,7 @@ pub(crate) mod tests {
         LaunchConfig {
             id: Uuid::from_u128(7),
             name: "tiny-1".into(),
+            vm_generation_id: Uuid::from_u128(8),
             vcpus: 2,
             memory: Mib(128),
             boot: BootFiles {

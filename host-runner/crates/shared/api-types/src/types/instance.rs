@@ -931,6 +931,11 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub has_outdated_cpu: bool,
+    /// The VM generation ID of the running guest, if it has one. It changes when the instance's data goes back in time,
+    /// and a copy has its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub vm_generation_id: Option<Uuid>,
 }
 
 impl Instance {

@@ -106,6 +106,7 @@ impl RegisteredInstance {
             cpu_model: None,
             cpu_features: Vec::new(),
             has_outdated_cpu: false,
+            vm_generation_id: None,
         }
     }
 }

@@ -43,6 +43,10 @@ pub fn libvirt_domain(spec: &InstanceSpec, files: &LibvirtFiles) -> String {
         if let Some(uuid) = hardware.smbios_uuid {
             xml.text("uuid", &[], &uuid.to_string());
         }
+        if !is_arm(spec) {
+            // The domain is a copy, so libvirt is to choose a new ID.
+            xml.empty("genid", &[]);
+        }
         if let Some(note) = &spec.note {
             xml.text("description", &[], note);
         }

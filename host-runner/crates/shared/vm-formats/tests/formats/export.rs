@@ -36,6 +36,16 @@ fn libvirt_domain_is_read_back_unchanged() {
 }
 
 #[test]
+fn libvirt_domain_gets_a_new_generation_id_unless_it_is_for_arm() {
+    let has_id = |spec: &InstanceSpec| libvirt_domain(spec, &LibvirtFiles::default()).contains("<genid/>");
+    let mut spec = spec();
+    assert!(has_id(&spec));
+
+    spec.hardware_mut().machine_type = Some("virt".to_owned());
+    assert!(!has_id(&spec));
+}
+
+#[test]
 fn ovf_descriptor_differs_only_as_its_caveats_say() {
     let mut spec = spec();
     spec.networks[0].lan = None;

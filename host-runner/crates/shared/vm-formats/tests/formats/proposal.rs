@@ -20,6 +20,7 @@ fn whatever_is_not_carried_over_has_a_note() {
         (PROXMOX, "numa: 0", "unused0: local:x", Dropped, Disk, "unused0"),
         (PROXMOX, "numa: 0", "arch: aarch64", Blocked, Cpu, "aarch64"),
         (PROXMOX, "numa: 0", "vcpus: 3", Changed, Cpu, "3 vCPUs"),
+        (PROXMOX, "ostype: l26", "ostype: win11", Changed, Setting, "vmgenid"),
         (PROXMOX, "cores: 2", "cores: 48", Changed, Cpu, "96 vCPUs"),
         (PROXMOX, "memory: 6144", "memory: 4", Changed, Memory, "4 MiB"),
         (PROXMOX, "cpu: host", "cpu: EPYC", Changed, Cpu, "EPYC"),

@@ -15,6 +15,7 @@ mod rehearsal;
 mod reserve;
 mod restore;
 mod row;
+mod vm_generation_id;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

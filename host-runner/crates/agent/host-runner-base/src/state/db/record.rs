@@ -971,7 +971,7 @@ impl InstanceRecord {
     }
 
     /// Returns a member of the virtual hardware that QEMU pinned at the last start.
-    fn pinned_qemu_setting(&self, name: &str) -> Option<String> {
+    pub(super) fn pinned_qemu_setting(&self, name: &str) -> Option<String> {
         Some(self.hardware.get("qemu")?.get(name)?.as_str()?.to_owned())
     }
 
@@ -1080,6 +1080,7 @@ impl InstanceRecord {
             cpu_model: self.pinned_cpu_parts().into_iter().next(),
             cpu_features: self.pinned_cpu_parts().into_iter().skip(1).collect(),
             has_outdated_cpu: self.has_outdated_cpu(),
+            vm_generation_id: self.launched_vm_generation_id(),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_internal)
                 .map(|snapshot| DiskSnapshot {

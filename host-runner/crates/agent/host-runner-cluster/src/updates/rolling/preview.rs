@@ -36,11 +36,16 @@ pub fn preview(
 
     let is_selected = |host: &&SurveyedHost| options.hosts.is_empty() || options.hosts.contains(&host.id);
     let mut selected: Vec<&SurveyedHost> = survey.hosts.iter().filter(is_selected).collect();
-    selected.sort_by_key(|host| (host.id == coordinator, host.name.clone()));
+    // Older agents go first: a newer one can continue any of their guests, but not the other way round.
+    let revision_of = |id| survey.snapshot(id).map(|snapshot| snapshot.host.revision());
+    selected.sort_by_key(|host| (host.id == coordinator, revision_of(host.id), host.name.clone()));
+
     let mut obstacles: Vec<UpdateError> = survey.check_all(None).err().into_iter().collect();
     let mut hosts = Vec::new();
+    let mut expected = survey.clone();
     for host in selected {
-        let (preview, obstacle) = preview_host(survey, host, options)?;
+        let (preview, obstacle) = preview_host(&expected, host, options)?;
+        expect_new_agent(&mut expected, host);
         if let Some(obstacle) = obstacle.filter(|obstacle| !obstacles.contains(obstacle)) {
             obstacles.push(obstacle);
         }
@@ -51,6 +56,22 @@ pub fn preview(
     }
     let obstacles = obstacles.into_iter().map(ApiError::from).collect();
     Ok(UpdatePreview { hosts, obstacles })
+}
+
+/// Gives `host` the revision of the agent that it is to get, which the guests of the hosts after it will find there.
+fn expect_new_agent(survey: &mut PoolSurvey, host: &SurveyedHost) {
+    let source = host
+        .status()
+        .and_then(|status| agent_source(survey, host, status));
+    let Some(source) = source.ok().flatten().and_then(|id| survey.snapshot(id)) else {
+        return;
+    };
+
+    let revision = source.host.api_revision;
+    let mut snapshots = survey.snapshots.iter_mut();
+    if let Some(updated) = snapshots.find(|snapshot| snapshot.host.id == host.id) {
+        updated.host.api_revision = revision;
+    }
 }
 
 fn preview_host(

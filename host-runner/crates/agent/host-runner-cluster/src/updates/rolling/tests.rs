@@ -70,6 +70,31 @@ fn coordinator_comes_last_and_only_running_instances_migrate() {
 }
 
 #[test]
+fn guest_with_a_vm_generation_id_migrates_live_because_older_agents_are_updated_first() {
+    let guest = Instance {
+        vm_generation_id: Some(id(7)),
+        ..running_instance(10, 5.0)
+    };
+    let mut survey = pool(&[&[], &[guest], &[]]);
+    survey.snapshots[0].usage.memory_free_mib = Mib::ZERO;
+    survey.snapshots[1].host.agent_version = "0.5.0".to_owned();
+    survey.snapshots[2].host.api_revision = Some(api::ApiRevision::V0_4);
+
+    let preview = preview(&survey, &RollingUpdateOptions::default(), id(1)).unwrap();
+    let order: Vec<&str> = preview.hosts.iter().map(|host| host.name.as_str()).collect();
+    assert_eq!(order, ["kvm-3", "kvm-2", "kvm-1"]);
+    assert_eq!(preview.obstacles, []);
+    assert_eq!(preview.hosts[1].live_migrated, ["web-10"]);
+
+    // Without its new agent, the only host with room cannot continue the guest.
+    status(&mut survey, 2).trusted_sources.clear();
+    assert_eq!(
+        reasons(&survey, &RollingUpdateOptions::default()),
+        ["needs_restart".into()]
+    );
+}
+
+#[test]
 fn drain_avoids_the_host_that_stores_the_backups_unless_nothing_else_is_left() {
     let destinations = |survey: &PoolSurvey| -> Vec<Uuid> {
         let steps = plan_drain(survey, id(1)).unwrap().steps;

@@ -183,6 +183,7 @@ impl GuestLauncher<'_> {
         let mut order = LaunchConfig {
             id: record.id,
             name: record.spec.name.clone(),
+            vm_generation_id: record.vm_generation_id(),
             vcpus: record.spec.vcpus,
             memory: record.spec.memory_mib,
             passthrough: super::passthrough::acquire(context, record)

@@ -15,7 +15,7 @@ use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
 use super::probe::RunAs;
 use super::socket_names::{CONSOLE_SOCKET, MIGRATION_QMP_SOCKET, QMP_SOCKET};
-use super::{boot_order, cpu, display, drives, elastic, guest_os, host_devices, hotplug, nics};
+use super::{boot_order, cpu, display, drives, elastic, guest_os, host_devices, hotplug, nics, vmgenid};
 use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
 use crate::sys::architecture::{is_arm, with_serial_port};
 
@@ -118,6 +118,7 @@ pub fn arguments(
     display::add_devices(&mut line, config, host.supports_clipboard);
     hotplug::add_root_ports(&mut line, config);
     host_devices::add_host_devices(&mut line, config);
+    vmgenid::add_device(&mut line);
     line.arguments
 }
 

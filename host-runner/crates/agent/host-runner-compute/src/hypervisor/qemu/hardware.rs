@@ -6,6 +6,7 @@
 
 use api::Hardware;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::accelerator::Accelerator;
 use super::cpu_model::{self, HOST_MODEL};
@@ -49,6 +50,9 @@ pub struct PinnedHardware {
     /// Whether network boot ROMs have one size on all distributions, without which a live migration between them fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_padded_roms: bool,
+    /// The VM generation ID, if the guest has that device. An agent that does not add it drops this member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vm_generation_id: Option<Uuid>,
     /// The spec's `revision` at the last start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revision: Option<u32>,

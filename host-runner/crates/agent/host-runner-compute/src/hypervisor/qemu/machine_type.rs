@@ -112,6 +112,12 @@ pub fn is_at_least(machine: &str, version: [u32; 2]) -> bool {
     own.is_some_and(|own| own.as_slice() >= version.as_slice())
 }
 
+/// Returns whether the machine type is known to precede this major and minor version.
+pub fn is_older_than(machine: &str, version: [u32; 2]) -> bool {
+    let own = Chipset::from_machine_type(machine).parse_version(machine);
+    own.is_some_and(|own| own.as_slice() < version.as_slice())
+}
+
 /// Returns `target` if it is available, or else its closest substitute with the same chipset: the next newer
 /// version, or the newest older one.
 pub fn nearest<'a>(target: &str, available: &'a [String]) -> Option<&'a String> {

@@ -60,6 +60,7 @@ mod uefi_descriptors;
 mod user_network;
 mod version;
 mod virtiofs;
+mod vmgenid;
 mod windows_installer;
 
 use std::io;
@@ -197,12 +198,10 @@ impl QemuDriver {
             peer_cpu_models: &config.peer_cpu_models,
         };
         let devices = command_line::pci_devices(config);
-        Ok(PinnedHardware::resolve(
-            recorded,
-            &config.requested,
-            available,
-            &devices,
-        )?)
+        let (mut hardware, change) =
+            PinnedHardware::resolve(recorded, &config.requested, available, &devices)?;
+        hardware.vm_generation_id = vmgenid::choose(config, &hardware);
+        Ok((hardware, change))
     }
 
     /// Opens the guest's writable disk layers on a separate thread, because their storage pool may be

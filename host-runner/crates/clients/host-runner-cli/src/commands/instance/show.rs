@@ -76,13 +76,8 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     if let Some(container) = &instance.container {
         row("DIGEST", container.image_digest.clone().unwrap_or_default());
         row("CONTAINER", wire_name(container.state));
-        row(
-            "EXIT STATUS",
-            container
-                .exit_status
-                .map(|status| status.to_string())
-                .unwrap_or_default(),
-        );
+        let exit_status = container.exit_status.map(|status| status.to_string());
+        row("EXIT STATUS", exit_status.unwrap_or_default());
         row("RESTARTS", container.restarts.to_string());
     }
     if let Some(hypervisor) = &instance.engine {
@@ -108,6 +103,9 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
     row("TAGS", spec.tags().join(", "));
     for (number, line) in spec.description.iter().flat_map(|text| text.lines()).enumerate() {
         row(if number == 0 { "DESCRIPTION" } else { "" }, line.to_owned());
+    }
+    if let Some(id) = instance.vm_generation_id {
+        row("GENERATION ID", id.to_string());
     }
     if instance.has_outdated_cpu {
         let revision = spec.hardware().revision.unwrap_or(0).saturating_add(1);
