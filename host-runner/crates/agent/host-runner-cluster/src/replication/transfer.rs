@@ -29,6 +29,7 @@ use super::{ReplicationError, ReplicationManager, release_internal_snapshots, sn
 use crate::compute::error::InstanceError;
 use crate::host::hex;
 use crate::hypervisor::firmware_state::FirmwareState;
+use crate::hypervisor::guest_agent::FreezeMethod;
 use crate::hypervisor::instance_dir::{
     InstanceFiles, SIDECAR_PREFIX, memory_file_name, replica_memory_file_name,
 };
@@ -266,6 +267,8 @@ impl ReplicationManager {
     ) -> Result<(), ReplicationError> {
         let mut timeout = CHECKPOINT_TIMEOUT;
         let request_snapshot = |record: &mut InstanceRecord| {
+            // The guest is frozen for this snapshot, or may be for one that is ahead of it.
+            timeout += FreezeMethod::for_snapshot(record.spec.hardware()).duration_max();
             if suspend {
                 record.intent.suspended_to = Some(snapshot_id);
                 timeout += MEMORY_SAVE_TIME_PER_MIB * record.spec.memory_mib.0;

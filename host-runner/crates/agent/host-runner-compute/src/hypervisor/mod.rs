@@ -46,6 +46,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::cgroups::GuestCgroup;
+use self::guest_agent::FreezeMethod;
 use self::passthrough::{GuestPassthrough, GuestUsbDevice};
 use crate::hypervisor::cloud_init::SeedDisk;
 use crate::images::BootFiles;
@@ -382,11 +383,12 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
 
     /// Completes the snapshots of the disks with these indexes, all at the same instant.
     ///
-    /// This is transparent to the guest unless its guest agent freezes the file systems meanwhile. The result
-    /// indicates whether they were frozen.
+    /// This is transparent to the guest unless `freeze` is given, and it has a guest agent. The result indicates
+    /// whether its file systems were frozen throughout.
     async fn snapshot_disks(
         &mut self,
         disks: &[(usize, LiveSnapshot)],
+        freeze: Option<FreezeMethod>,
     ) -> Result<Consistency, HypervisorError>;
 
     /// Like [`snapshot_disks`](Self::snapshot_disks), but also saves the guest's memory at the same instant
@@ -400,7 +402,7 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         _memory: &Path,
         _stay_paused: bool,
     ) -> Result<(Consistency, Option<Mib>), HypervisorError> {
-        Ok((self.snapshot_disks(disks).await?, None))
+        Ok((self.snapshot_disks(disks, None).await?, None))
     }
 
     /// Replaces the files below a disk's active layer with `backing`, which must have the same contents, and

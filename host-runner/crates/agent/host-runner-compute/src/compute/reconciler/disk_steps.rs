@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::{ObservedGuest, ReconcilerContext};
 use crate::compute::error::InstanceError;
 use crate::hypervisor::firmware_state::{self, FirmwareState};
+use crate::hypervisor::guest_agent::FreezeMethod;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
 use crate::state::db::{DiskMovePhase, InstanceRecord, SnapshotRecord};
@@ -98,9 +99,10 @@ pub async fn flush_before_rollback(
     guest: &mut Box<dyn Guest>,
 ) {
     let is_kept = (record.snapshots.iter()).any(|snapshot| precedes_rollback(record, snapshot));
+    let freeze = FreezeMethod::for_snapshot(record.spec.hardware());
     if is_kept
         && guest.status().await == Some(GuestStatus::Running)
-        && let Err(error) = freeze_disks(context, record, guest).await
+        && let Err(error) = switch_top_layers(context, record, guest, Some(freeze)).await
     {
         tracing::warn!(%error, "cannot flush the guest's caches; its last state will be crash-consistent");
     }
@@ -143,10 +145,20 @@ pub async fn freeze_disks(
     record: &InstanceRecord,
     guest: &mut Box<dyn Guest>,
 ) -> Result<(), ApiError> {
+    let freeze = FreezeMethod::for_checkpoint(record.spec.hardware());
+    switch_top_layers(context, record, guest, freeze).await
+}
+
+async fn switch_top_layers(
+    context: &ReconcilerContext,
+    record: &InstanceRecord,
+    guest: &mut Box<dyn Guest>,
+    freeze: Option<FreezeMethod>,
+) -> Result<(), ApiError> {
     let disks = context.files.volumes(record.id, &record.spec.disks);
     let disks = disks.map_err(|error| error.to_api())?;
     let marker = switch_marker_path(&context.files, record.id);
-    take_snapshot(disks, Some(guest), &marker, None, true)
+    take_snapshot(disks, Some(guest), &marker, None, true, freeze)
         .await
         .map(drop)
 }
@@ -205,6 +217,11 @@ pub async fn perform(
             let with_memory = pending.is_some_and(|snapshot| snapshot.with_memory);
             let is_checkpoint =
                 pending.is_some_and(|snapshot| snapshot.is_internal && !snapshot.is_for_backup);
+            let freeze = if is_checkpoint {
+                FreezeMethod::for_checkpoint(record.spec.hardware())
+            } else {
+                Some(FreezeMethod::for_snapshot(record.spec.hardware()))
+            };
             let memory = with_memory.then(|| MemoryCapture {
                 file: context.files.memory_path(record.id, id),
                 stay_paused: record.intent.suspended_to == Some(id),
@@ -212,14 +229,8 @@ pub async fn perform(
 
             let result = match context.files.volumes(record.id, &record.spec.disks) {
                 Ok(disks) => {
-                    take_snapshot(
-                        disks,
-                        guest,
-                        &switch_marker_path(&context.files, record.id),
-                        memory.as_ref(),
-                        is_checkpoint,
-                    )
-                    .await
+                    let marker = switch_marker_path(&context.files, record.id);
+                    take_snapshot(disks, guest, &marker, memory.as_ref(), is_checkpoint, freeze).await
                 }
                 Err(error) => Err(error.to_api()),
             };
@@ -377,6 +388,7 @@ async fn take_snapshot(
     marker: &Path,
     memory: Option<&MemoryCapture>,
     is_checkpoint: bool,
+    freeze: Option<FreezeMethod>,
 ) -> Result<TakenSnapshot, ApiError> {
     let users = disk_users(guest.as_deref_mut(), disks.len()).await?;
     if guest.is_some() {
@@ -424,7 +436,7 @@ async fn take_snapshot(
                 .await
         }
         None => guest
-            .snapshot_disks(&tops)
+            .snapshot_disks(&tops, freeze)
             .await
             .map(|consistency| (consistency, None)),
     };

@@ -19,7 +19,7 @@ use crate::hypervisor::process::sanitize;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Outlasts a freeze for a snapshot.
-const TURN_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TURN_TIMEOUT: Duration = Duration::from_secs(150);
 const RESPONSE_BYTES_MAX: u64 = 8 << 20;
 const ERROR_CHARS_MAX: usize = 500;
 pub(super) const SESSIONS_MAX: usize = 16;

@@ -20,5 +20,6 @@ mod windows_files;
 
 pub use self::connection::GuestAgent;
 pub use self::error::GuestAgentError;
+pub use self::freeze::FreezeMethod;
 pub(super) use self::freeze::{Freezer, FrozenFileSystems};
 pub use self::session::GuestSession;

@@ -25,6 +25,7 @@ use super::{STDERR_FILE, exit_record, find_binaries};
 use crate::hypervisor::GuestStatus;
 use crate::hypervisor::cgroups::GuestCgroup;
 use crate::hypervisor::disk_full::DiskFullTracker;
+use crate::hypervisor::guest_agent::FreezeMethod;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::io_errors;
 use crate::hypervisor::process::{self, ProcessHandle};
@@ -356,6 +357,7 @@ impl Guest for MicrovmGuest {
     async fn snapshot_disks(
         &mut self,
         overlays: &[(usize, LiveSnapshot)],
+        _freeze: Option<FreezeMethod>,
     ) -> Result<Consistency, HypervisorError> {
         let socket = self.runtime_file(API_SOCKET);
         // The VMM switches one disk at a time, so pause the guest to keep the disks consistent.

@@ -99,7 +99,7 @@ use self::uefi::UefiSetup;
 pub use self::uefi::{UEFI_INSTALL_HINT, firmware_kinds, has_uefi};
 pub use self::virtiofs::{VIRTIOFSD_INSTALL_HINT, find_virtiofsd};
 use super::disk_full::DiskFullTracker;
-use super::guest_agent::{Freezer, FrozenFileSystems, GuestAgent};
+use super::guest_agent::{FreezeMethod, Freezer, FrozenFileSystems, GuestAgent};
 use super::loopback_filter;
 use super::passthrough::GuestUsbDevice;
 use super::process::{self, ProcessHandle, SpawnOptions};
@@ -638,7 +638,7 @@ impl QemuGuest {
     }
 
     /// Freezes the guest's file systems, if it runs a guest agent that supports this.
-    async fn freeze(&mut self) -> Option<FrozenFileSystems> {
+    async fn freeze(&mut self, method: FreezeMethod) -> Option<FrozenFileSystems> {
         // A paused guest would freeze them only once it resumes.
         if matches!(
             self.qmp().await.ok()?.status().await,
@@ -649,7 +649,7 @@ impl QemuGuest {
         if !self.has_guest_agent().await {
             return None;
         }
-        let frozen = self.freezer.freeze().await;
+        let frozen = self.freezer.freeze(method).await;
         frozen
             .inspect_err(
                 |error| tracing::info!(instance = %self.id, %error, "cannot freeze guest file systems"),
@@ -837,18 +837,19 @@ impl Guest for QemuGuest {
     async fn snapshot_disks(
         &mut self,
         disks: &[(usize, LiveSnapshot)],
+        freeze: Option<FreezeMethod>,
     ) -> Result<Consistency, HypervisorError> {
         let (disks, tuning) = (with_disk_names(disks), self.disk_tuning);
-        let frozen = self.freeze().await;
+        let frozen = match freeze {
+            Some(method) => self.freeze(method).await,
+            None => None,
+        };
         let result = match self.qmp().await {
             Ok(qmp) => qmp.snapshot_disks(&disks, tuning).await,
             Err(error) => Err(error),
         };
         let consistency = match frozen {
-            Some(frozen) => {
-                frozen.thaw().await;
-                Consistency::Frozen
-            }
+            Some(frozen) => frozen.thaw().await,
             None => Consistency::PowerCut,
         };
         self.disconnect_on_timeout(result).map(|()| consistency)

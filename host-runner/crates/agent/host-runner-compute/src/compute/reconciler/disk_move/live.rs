@@ -243,7 +243,7 @@ impl MovePass<'_> {
                 let copies = self.copies.clone();
                 let (top, backing) = run_disk_io(move || copies.renew_target_top()).await?;
                 guest
-                    .snapshot_disks(&[(index, LiveSnapshot::Overlay(top))])
+                    .snapshot_disks(&[(index, LiveSnapshot::Overlay(top))], None)
                     .await?;
                 if let Err(error) = guest.reopen_backing_chain(index, &backing).await {
                     tracing::warn!(%error, disk = index, "the guest keeps the source's layers open until its next snapshot");
