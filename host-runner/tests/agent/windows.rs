@@ -143,5 +143,6 @@ mod long {
         .unwrap();
         assert_eq!(login.user, "ada");
         assert!(String::from_utf8_lossy(&cd).contains(&format!("<Value>{}</Value>", login.password)));
+        assert!(String::from_utf8_lossy(&cd).contains("RealTimeIsUniversal"));
     }
 }

@@ -240,6 +240,7 @@ describe('hardware of a new instance', () => {
     expect(specOf(form)?.hardware).toEqual(hardware);
     expect(specOf({ ...form, hasDriverCd: false, isUnattended: true })?.hardware).toEqual({
       ...hardware,
+      clock: 'utc',
       cd_drives: [{ image: 'win11-24h2' }],
       windows_setup: { user: 'admin', locale: 'en-US' },
     });

@@ -87,6 +87,8 @@ export function buildHardware(
   const otherDrives = drives.filter(({ image }) => image !== VIRTIO_WIN_IMAGE);
   return {
     ...WINDOWS_PRESET.hardware,
+    // As in `windows_spec`: an unattended Setup does not know the host's time zone.
+    ...(fields.isUnattended && { clock: 'utc' as const }),
     ...omit(inherited, ['windows_setup']),
     cd_drives: !fields.hasDriverCd ? otherDrives : otherDrives.length < drives.length ? drives : [...drives, { image: VIRTIO_WIN_IMAGE }],
     ...(fields.isUnattended && { windows_setup: buildWindowsSetup(fields) }),

@@ -96,7 +96,7 @@ export const hardware = {
   'hardware.hint.machine': 'The emulated chipset. q35 suits current systems; i440fx is for old ones and for IDE disks.',
   'hardware.hint.scsi': 'All disks on the SCSI bus use this controller.',
   'hardware.hint.os': 'Sets the default clock, disk bus and network interface model.',
-  'hardware.hint.clock': 'Windows expects the hardware clock in local time; other systems expect UTC.',
+  'hardware.hint.clock': 'Windows expects the hardware clock in local time, unless its unattended setup chose UTC. Other systems expect UTC.',
   'hardware.hint.disk': 'VirtIO is fastest but needs a driver, which Windows lacks until you install virtio-win. SATA works with nearly every system.',
   'hardware.hint.smbios': 'The system UUID that the guest reads. Leave empty to use the instance’s ID.',
   'hardware.hint.tpm': 'An emulated TPM 2.0, which Windows 11 and BitLocker need. Its contents follow snapshots, migration, replication and backups.',

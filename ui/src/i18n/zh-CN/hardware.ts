@@ -98,7 +98,7 @@ export const hardware: InWords<typeof english> = {
   'hardware.hint.machine': '模拟的芯片组。q35 适合现代系统；i440fx 用于旧系统和 IDE 磁盘。',
   'hardware.hint.scsi': 'SCSI 总线上的所有磁盘都使用此控制器。',
   'hardware.hint.os': '决定时钟、磁盘总线和网卡型号的默认值。',
-  'hardware.hint.clock': 'Windows 要求硬件时钟使用本地时间；其他系统使用 UTC。',
+  'hardware.hint.clock': 'Windows 要求硬件时钟使用本地时间，除非无人值守安装已选择 UTC。其他系统使用 UTC。',
   'hardware.hint.disk': 'VirtIO 最快，但需要驱动程序；Windows 需先安装 virtio-win。SATA 几乎适用于所有系统。',
   'hardware.hint.smbios': '客户机读取到的系统 UUID。留空则使用实例 ID。',
   'hardware.hint.tpm': '模拟的 TPM 2.0，Windows 11 和 BitLocker 需要它。其内容会随快照、迁移、复制和备份一起保留。',

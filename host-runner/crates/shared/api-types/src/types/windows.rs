@@ -37,13 +37,21 @@ pub fn windows_spec(
     let drive = |image: &str| CdDrive {
         image: Some(image.to_owned()),
     };
+    // Unattended, Setup guesses the time zone from the locale. A clock in the host's local time would then be hours off,
+    // which Kerberos does not tolerate.
+    let clock = if setup.is_some() {
+        ClockBase::Utc
+    } else {
+        ClockBase::Local
+    };
+
     let mut spec = InstanceSpec::new(name, installer, 2, Mib(4 * 1024));
     spec.disks = vec![DiskSpec::new(Mib(64 * 1024))];
     *spec.hardware_mut() = Hardware {
         firmware: Some(Firmware::SecureBoot),
         tpm: true,
         os: Some(GuestOs::Windows),
-        clock: Some(ClockBase::Local),
+        clock: Some(clock),
         cd_drives: Some([installer].into_iter().chain(drivers).map(drive).collect()),
         windows_setup: setup,
         ..Hardware::default()

@@ -1,6 +1,6 @@
 //! QEMU's arguments for the guest's vCPUs and clock.
 
-use api::{CpuTopology, Hotplug};
+use api::{ClockBase, CpuTopology, Hotplug};
 
 use super::accelerator::Accelerator;
 use super::arguments::CommandLine;
@@ -57,7 +57,7 @@ pub fn add_cpus(line: &mut CommandLine, config: &LaunchConfig, accelerator: Acce
 
 /// Adds the real-time clock.
 pub fn add_clock(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accelerator) {
-    let base = if guest_os::has_local_clock(config) {
+    let base = if guest_os::clock_base(config) == ClockBase::Local {
         "localtime"
     } else {
         "utc"

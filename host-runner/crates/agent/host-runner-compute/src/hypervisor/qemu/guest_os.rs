@@ -21,7 +21,11 @@ pub fn is_windows(config: &LaunchConfig) -> bool {
     config.requested.os == Some(GuestOs::Windows)
 }
 
-/// Returns whether the real-time clock is in the host's local time.
-pub fn has_local_clock(config: &LaunchConfig) -> bool {
-    (config.requested.clock).map_or_else(|| is_windows(config), |clock| clock == ClockBase::Local)
+/// Returns the time base of the real-time clock.
+pub fn clock_base(config: &LaunchConfig) -> ClockBase {
+    match config.requested.clock {
+        Some(clock) => clock,
+        None if is_windows(config) => ClockBase::Local,
+        None => ClockBase::Utc,
+    }
 }

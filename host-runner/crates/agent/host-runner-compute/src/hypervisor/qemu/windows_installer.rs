@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::arguments::CommandLine;
 use super::display::USB_ID;
+use super::guest_os;
 use super::qmp::Qmp;
 use crate::hypervisor::{HypervisorError, LaunchConfig, windows_setup};
 use crate::images::BootMethod;
@@ -42,7 +43,9 @@ impl WindowsInstaller {
         // The disk of an incoming guest is still being written.
         let is_blank = !config.restores_state && windows_setup::is_first_disk_blank(&config.disks)?;
         let may_install = is_blank && !windows_setup::has_unpartitioned_data(&config.disks)?;
-        let answers_cd = setup.map(|setup| windows_setup::write_cd(dir, &config.name, setup, may_install));
+        let clock = guest_os::clock_base(config);
+        let answers_cd =
+            setup.map(|setup| windows_setup::write_cd(dir, &config.name, setup, clock, may_install));
         Ok(Self {
             answers_cd: answers_cd.transpose()?,
             awaits_key: is_blank && config.cd_media.iter().any(Option::is_some),

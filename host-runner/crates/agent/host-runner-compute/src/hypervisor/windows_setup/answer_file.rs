@@ -2,13 +2,21 @@
 //!
 //! Source: Microsoft's "Unattended Windows Setup Reference".
 
-use api::WindowsSetup;
+use api::{ClockBase, WindowsSetup};
 
 use crate::state::validation::windows_setup::computer_name;
 
 /// Letters that the driver CD may get. Setup skips paths that do not exist.
 const CD_LETTERS: [char; 4] = ['D', 'E', 'F', 'G'];
 const DRIVERS: [&str; 3] = ["viostor", "vioscsi", "NetKVM"];
+
+/// Has Windows read the real-time clock as UTC.
+const USE_UTC_CLOCK: &str = r"reg.exe add HKLM\SYSTEM\CurrentControlSet\Control\TimeZoneInformation /v RealTimeIsUniversal /t REG_DWORD /d 1 /f";
+/// Has the guest agent announce each freeze as `VSS_BT_COPY`, which leaves the applications' own backups alone. Its
+/// installer sets `VSS_BT_FULL`.
+///
+/// Source: QEMU's `qga/vss-win32/requester.cpp` and `qga/installer/qemu-ga.wxs`.
+const USE_COPY_BACKUPS: &str = r#"reg.exe add "HKLM\SYSTEM\CurrentControlSet\Services\QEMU Guest Agent VSS Provider" /v VssOption /t REG_DWORD /d 5 /f"#;
 
 /// Partitions disk 0 for UEFI. There is no `clean`: `convert gpt` fails on a disk that has partitions, which
 /// ends the script and Setup. Setup's own `DiskConfiguration` would wipe such a disk.
@@ -57,11 +65,29 @@ fn pass(name: &str, components: &[String]) -> String {
     element(&format!(r#"settings pass="{name}""#), components)
 }
 
-/// Returns the answer file for the instance `name`.
-pub fn render(setup: &WindowsSetup, name: &str, password: &str) -> String {
+fn setup_command(order: &str, line: &str) -> String {
+    list_item(
+        "RunSynchronousCommand",
+        &[value("Order", order), value("Path", line)],
+    )
+}
+
+fn logon_command(order: &str, line: &str) -> String {
+    list_item(
+        "SynchronousCommand",
+        &[value("Order", order), value("CommandLine", line)],
+    )
+}
+
+/// Returns the answer file for the instance `name`, whose real-time clock is in `clock`.
+pub fn render(setup: &WindowsSetup, name: &str, password: &str, clock: ClockBase) -> String {
     let locales = ["InputLocale", "SystemLocale", "UILanguage", "UserLocale"];
     let locales = locales.map(|name| value(name, &setup.locale)).concat();
     let setup_language = element("SetupUILanguage", &[value("UILanguage", &setup.locale)]);
+    let clock_setting = (clock == ClockBase::Utc).then(|| {
+        let commands = element("RunSynchronous", &[setup_command("1", USE_UTC_CLOCK)]);
+        component("Deployment", &[commands])
+    });
     let passes = [
         pass(
             "windowsPE",
@@ -73,10 +99,10 @@ pub fn render(setup: &WindowsSetup, name: &str, password: &str) -> String {
         ),
         pass(
             "specialize",
-            &[component(
-                "Shell-Setup",
-                &[value("ComputerName", &computer_name(name))],
-            )],
+            &[
+                component("Shell-Setup", &[value("ComputerName", &computer_name(name))]),
+                clock_setting.unwrap_or_default(),
+            ],
         ),
         pass(
             "oobeSystem",
@@ -121,16 +147,10 @@ fn driver_paths(setup: &WindowsSetup) -> String {
 }
 
 fn installation(setup: &WindowsSetup) -> [String; 3] {
-    let command = |order: &str, line: &str| {
-        list_item(
-            "RunSynchronousCommand",
-            &[value("Order", order), value("Path", line)],
-        )
-    };
     let script = PARTITION_SCRIPT.map(|line| format!("echo {line}")).join("&");
     let partition = [
-        command("1", &format!(r#"cmd.exe /c ">X:\disk.txt ({script})""#)),
-        command("2", r"diskpart.exe /s X:\disk.txt"),
+        setup_command("1", &format!(r#"cmd.exe /c ">X:\disk.txt ({script})""#)),
+        setup_command("2", r"diskpart.exe /s X:\disk.txt"),
     ];
     let edition = setup.edition.as_deref().map(|edition| {
         let name = list_item(
@@ -180,15 +200,12 @@ fn first_boot(setup: &WindowsSetup, password: &str) -> [String; 3] {
     ]
 }
 
-/// Returns the commands that install the rest of the driver CD.
-fn guest_tools(setup: &WindowsSetup) -> [String; 2] {
+/// Returns the commands that install the rest of the driver CD, and set up its guest agent.
+fn guest_tools(setup: &WindowsSetup) -> [String; 3] {
     let letters = CD_LETTERS.map(String::from).join(" ");
     let if_on_cd = |order: &str, file: &str, command: &str| {
         let line = format!(r#"cmd.exe /c "for %d in ({letters}) do if exist {file} {command}""#);
-        list_item(
-            "SynchronousCommand",
-            &[value("Order", order), value("CommandLine", &line)],
-        )
+        logon_command(order, &line)
     };
 
     let tools = r"%d:\virtio-win-guest-tools.exe";
@@ -201,6 +218,7 @@ fn guest_tools(setup: &WindowsSetup) -> [String; 2] {
             &memory_driver,
             &format!("pnputil.exe /add-driver {memory_driver} /install"),
         ),
+        logon_command("3", USE_COPY_BACKUPS),
     ]
 }
 
@@ -209,12 +227,16 @@ mod tests {
     use super::*;
 
     fn answers(edition: &str) -> String {
+        answers_with_clock(edition, ClockBase::Utc)
+    }
+
+    fn answers_with_clock(edition: &str, clock: ClockBase) -> String {
         let setup = WindowsSetup {
             user: "o'neil".to_owned(),
             locale: "de-DE".to_owned(),
             edition: Some(edition.to_owned()),
         };
-        render(&setup, "desk-1", "Secret-1")
+        render(&setup, "desk-1", "Secret-1", clock)
     }
 
     #[test]
@@ -258,5 +280,21 @@ mod tests {
         let driver = text.find(r"pnputil.exe /add-driver %d:\viomem\2k22\amd64\viomem.inf /install");
 
         assert!(driver.is_some_and(|driver| driver > tools), "{text}");
+    }
+
+    #[test]
+    fn copy_backups_are_chosen_after_the_installer_has_chosen_full_ones() {
+        let text = answers("Windows 11 Pro");
+        let tools = text.find("virtio-win-guest-tools.exe /install").unwrap();
+        let option = text.find("VSS Provider&quot; /v VssOption /t REG_DWORD /d 5");
+
+        assert!(option.is_some_and(|option| option > tools), "{text}");
+    }
+
+    #[test]
+    fn windows_reads_its_clock_as_utc_only_if_it_is() {
+        let reads_utc = |clock| answers_with_clock("Windows 11 Pro", clock).contains("RealTimeIsUniversal");
+        assert!(reads_utc(ClockBase::Utc));
+        assert!(!reads_utc(ClockBase::Local));
     }
 }

@@ -9,7 +9,7 @@ mod iso;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api::WindowsSetup;
+use api::{ClockBase, WindowsSetup};
 
 use super::GuestDisk;
 use super::cloud_init::{console_password, generate_password};
@@ -74,11 +74,12 @@ pub(super) fn write_cd(
     dir: &Path,
     name: &str,
     setup: &WindowsSetup,
+    clock: ClockBase,
     may_install: bool,
 ) -> Result<PathBuf, FileError> {
     let path = dir.join(CD_FILE);
     let answers = if may_install {
-        Some(answer_file::render(setup, name, &ensure_password(dir)?))
+        Some(answer_file::render(setup, name, &ensure_password(dir)?, clock))
     } else {
         None
     };
@@ -123,7 +124,7 @@ mod tests {
             edition: None,
         };
         let cd = |is_blank| {
-            let path = write_cd(dir.path(), "desk", &setup, is_blank);
+            let path = write_cd(dir.path(), "desk", &setup, ClockBase::Utc, is_blank);
             std::fs::read(path.unwrap()).unwrap()
         };
         let (first, second, installed) = (cd(true), cd(true), cd(false));
