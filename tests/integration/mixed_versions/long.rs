@@ -232,8 +232,8 @@ async fn guest_migrates_live_to_the_release_only_without_a_vm_generation_id() {
         assert_eq!((arrived.started_at, arrived.vm_generation_id), (started_at, None));
     }
 
-    cli_ok(current, &words("instance stop dc --force --yes --wait"));
-    cli_ok(current, &words("instance start dc --wait"));
+    cli_ok(current, &words("instance stop dc --force"));
+    cli_ok(current, &words("instance start dc"));
     current.wait_until_ready(id).await;
     current.vm_generation_id(id).await;
 
