@@ -396,7 +396,7 @@ impl ReplicationManager {
             let host = self.host_name(metadata.offer.from);
             return Err(ReplicationError::OwnerAlive { host });
         }
-        if !current.is_complete {
+        if current.dirs.len() < metadata.offer.sealed.len() {
             return Err(ReplicationError::NoReplica { id });
         }
 

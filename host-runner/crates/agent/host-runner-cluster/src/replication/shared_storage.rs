@@ -147,6 +147,9 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
         .iter()
         .filter_map(|(dir, _)| read_published(dir, record));
     let published = published.max_by_key(|published| published.generation);
+    let was_rolled_back = published.as_ref().is_some_and(|owner| {
+        owner.intent.rollback_to.is_some() || owner.intent.lineage.branch() != record.intent.lineage.branch()
+    });
 
     if let Some(published) = &published {
         record.generation = published.generation;
@@ -205,7 +208,8 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
     }
     CurrentDisks {
         dirs,
-        is_complete,
+        // A rollback that the replica has not heard of has discarded writes, so the failover must start a branch.
+        is_complete: is_complete && !was_rolled_back,
         uses_mirror: false,
     }
 }
@@ -247,6 +251,25 @@ mod tests {
         let current = merge_current_state(&mut replica, &[(nas.path().to_owned(), "nas".to_owned())]);
         assert_eq!(layout(&replica), [(128, Some("nas")), (32, Some("nas"))]);
         assert!(current.is_complete);
+    }
+
+    #[test]
+    fn disks_that_were_rolled_back_since_the_replication_lack_writes() {
+        let nas = tempfile::tempdir().unwrap();
+        create_disk(nas.path(), "disk.raw", Mib(64));
+        let replica = record(512, 64);
+        let is_complete = |owner: &InstanceRecord| {
+            InstanceManifest::from_record(owner).write(nas.path()).unwrap();
+            let locations = [(nas.path().to_owned(), "nas".to_owned())];
+            merge_current_state(&mut replica.clone(), &locations).is_complete
+        };
+
+        let mut owner = replica.clone();
+        assert!(is_complete(&owner));
+
+        let lineage = &mut owner.intent.lineage;
+        lineage.record_rollback(Uuid::now_v7(), api::Timestamp::default());
+        assert!(!is_complete(&owner));
     }
 
     #[test]
