@@ -158,10 +158,11 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
 
 /// Large libraries, each with the only product crates that may use it. With [`ALLOWED_DEPENDENCIES`], this keeps the
 /// SSH client out of a container's init, the window out of the web server, and the sign-in out of the backend.
-const CONFINED_LIBRARIES: [(&str, &[&str]); 6] = [
+const CONFINED_LIBRARIES: [(&str, &[&str]); 7] = [
     ("russh", &["host-runner-backup", "ssh-client"]),
     ("tauri", &["millpond", "millpond-desktop"]),
     ("gtk", &["millpond-desktop"]),
+    ("ldap3", &["millpond-server"]),
     ("openidconnect", &["millpond-server"]),
     ("totp-rs", &["millpond-server"]),
     ("webauthn-rs", &["millpond-server"]),

@@ -19,21 +19,26 @@ use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::PathText;
 use crate::cluster::mesh::PeerIdentity;
-use crate::cluster::records::WEB_CONSOLE_SETTINGS;
+use crate::cluster::records::{WEB_CONSOLE_LDAP, WEB_CONSOLE_SETTINGS};
 
 /// The operations that always take access away.
-static REVOKING: [&Operation; 8] = [
+static REVOKING: [&Operation; 9] = [
     &operations::REVOKE_TOKEN,
     &operations::REMOVE_USER,
     &operations::ISSUE_USER_SECRET,
     &operations::END_WEB_SESSION,
     &operations::SET_CREDENTIALS,
     &operations::DISABLE_WEB_CONSOLE,
+    &operations::REMOVE_WEB_CONSOLE_LDAP,
     &operations::UNSHARE_POOL_IMAGE,
     &operations::REMOVE_MEMBER,
 ];
 /// Those that do so if they change the [`Grants`] that exist.
-static EDITING: [&Operation; 2] = [&operations::SET_USERS, &operations::ENABLE_WEB_CONSOLE];
+static EDITING: [&Operation; 3] = [
+    &operations::SET_USERS,
+    &operations::ENABLE_WEB_CONSOLE,
+    &operations::SET_WEB_CONSOLE_LDAP,
+];
 
 /// What an edit can take away.
 #[derive(Debug, Clone, Default)]
@@ -42,6 +47,8 @@ struct Grants {
     users: BTreeMap<Uuid, (UserRole, Option<Timestamp>)>,
     /// The web console's settings, which have its identity provider and the SSH keys for new instances.
     console: Option<Value>,
+    /// Its LDAP directory, with the roles of the groups.
+    ldap: Option<Value>,
 }
 
 impl Grants {
@@ -52,13 +59,18 @@ impl Grants {
                 .map(|user| (user.id, (user.spec.role, user.spec.ends_at)))
                 .collect(),
             console: api.cluster_network.records.get(WEB_CONSOLE_SETTINGS),
+            ldap: api.cluster_network.records.get(WEB_CONSOLE_LDAP),
         }
     }
 
     fn are_kept_in(&self, after: &Self) -> bool {
         let keeps_users = (self.users.iter()).all(|(id, grant)| after.users.get(id) == Some(grant));
-        let keeps_console = self.console.as_ref().is_none_or(Value::is_null) || self.console == after.console;
-        keeps_users && keeps_console
+        let keeps_record =
+            |old: Option<&Value>, new: Option<&Value>| old.is_none_or(Value::is_null) || old == new;
+
+        keeps_users
+            && keeps_record(self.console.as_ref(), after.console.as_ref())
+            && keeps_record(self.ldap.as_ref(), after.ldap.as_ref())
     }
 }
 
@@ -132,6 +144,7 @@ mod tests {
                 .map(|(id, role, end)| (Uuid::from_u128(*id), (*role, *end)))
                 .collect(),
             console,
+            ldap: None,
         };
         let admin = (1, UserRole::Admin, None);
         let before = grants(&[admin], None);
@@ -142,6 +155,13 @@ mod tests {
         assert!(!before.are_kept_in(&grants(&[(1, UserRole::Viewer, None)], None)));
         assert!(!before.are_kept_in(&grants(&[(1, UserRole::Admin, Some(Timestamp::default()))], None)));
         assert!(!with_key.are_kept_in(&grants(&[admin], Some(json!({"ssh_keys": []})))));
+
+        let with_group = |role: &str| Grants {
+            ldap: Some(json!({"roles": {"cn=it": role}})),
+            ..before.clone()
+        };
+        assert!(before.are_kept_in(&with_group("admin")));
+        assert!(!with_group("admin").are_kept_in(&with_group("viewer")));
     }
 
     #[test]

@@ -232,6 +232,8 @@ pub fn for_administrators() -> Vec<Route> {
         DISABLE_WEB_CONSOLE => web_console::disable,
         SET_WEB_CONSOLE_PROXY => web_console::set_proxy,
         REMOVE_WEB_CONSOLE_PROXY => web_console::remove_proxy,
+        SET_WEB_CONSOLE_LDAP => web_console::set_ldap,
+        REMOVE_WEB_CONSOLE_LDAP => web_console::remove_ldap,
         LIST_REFUSED_IDENTITIES => web_console::refused_identities,
         ADMIT_IDENTITY => web_console::admit_identity,
         GET_WEB_CONSOLE_CONFIG => web_console::config,

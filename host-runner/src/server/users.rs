@@ -55,6 +55,7 @@ pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     api.users.registry.remove(id, trusted_now())?;
     api.users.announce(&[id].into()).await;
     api.users.delete_credentials(id).await;
+    api.users.delete_ldap_account(id).await;
     api.labs.forget_user(id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -63,9 +64,14 @@ pub async fn issue_secret(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> Result<Json<SavedUser>, ErrorResponse> {
-    let saved = api.users.registry.issue_secret(id, trusted_now())?;
+    let mut saved = api.users.registry.issue_secret(id, trusted_now())?;
     api.users.announce(&[id].into()).await;
     api.users.delete_credentials(id).await;
+
+    // Replacing the secret has voided their second factor and their sessions. Nobody learns the new one.
+    if api.users.is_ldap_user(id) {
+        saved.secret = None;
+    }
     Ok(Json(saved))
 }
 

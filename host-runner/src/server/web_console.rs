@@ -1,8 +1,8 @@
 //! Endpoints for the web console's settings, and for its users' sessions and credentials.
 
 use api::{
-    ApiError, ErrorCode, PoolRecord, RefusedIdentity, SessionOrigin, StartedSession, WebConsoleConfig,
-    WebConsoleProxy, WebConsoleSettings, WebConsoleStatus, WebSession,
+    ApiError, ErrorCode, LdapSettings, PoolRecord, RefusedIdentity, SessionOrigin, StartedSession,
+    WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus, WebSession,
 };
 use axum::Json;
 use axum::extract::{Path, State};
@@ -52,6 +52,25 @@ pub async fn set_proxy(
 
 pub async fn remove_proxy(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
     api.web_console.set_proxy(None).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn set_ldap(
+    State(api): State<ApiState>,
+    changes: Changes<LdapSettings>,
+) -> Result<Json<LdapSettings>, ErrorResponse> {
+    let settings = changes.apply_to(api.web_console.status().ldap)?;
+
+    for snapshot in api.pool_view.prompt_snapshots().await {
+        snapshot
+            .host
+            .check_ldap(&api.replication.host_name(snapshot.host.id))?;
+    }
+    Ok(Json(Box::pin(api.web_console.set_ldap(settings)).await?))
+}
+
+pub async fn remove_ldap(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    api.web_console.remove_ldap().await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

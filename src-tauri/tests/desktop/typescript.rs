@@ -11,7 +11,8 @@ use api::client::{DesktopSignature, desktop_signatures};
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
 use millpond_backend::contract::{
     AccountChange, AccountOverview, Challenge, CommandError, PortalAction, PortalImage, PortalInstance,
-    PortalOverview, SessionGrant, SignInOptions, SignInProof, TotpSetup, UiEvent, UploadedPackage,
+    PortalOverview, SessionGrant, SignInOptions, SignInOutcome, SignInProof, TotpSetup, UiEvent,
+    UploadedPackage,
 };
 use ts_rs::TypeVisitor;
 
@@ -97,6 +98,7 @@ fn generate_bindings() -> String {
     declarations.visit::<PortalInstance>();
     declarations.visit::<SignInOptions>();
     declarations.visit::<SignInProof>();
+    declarations.visit::<SignInOutcome>();
     declarations.visit::<Challenge>();
     declarations.visit::<AccountOverview>();
     declarations.visit::<AccountChange>();

@@ -225,7 +225,8 @@ impl PoolApi {
                     ApiError::new(ErrorCode::NotAllowed, "your access has ended").with("why", "expired");
                 return Err(ErrorResponse::with_status(StatusCode::UNAUTHORIZED, error));
             }
-            if !secret.starts_with(api::SESSION_TOKEN_PREFIX) && users.has_credentials(user.id) {
+            let has_other_sign_in = || users.has_credentials(user.id) || users.is_ldap_user(user.id);
+            if !secret.starts_with(api::SESSION_TOKEN_PREFIX) && has_other_sign_in() {
                 let error = ApiError::new(
                     ErrorCode::NotAllowed,
                     "your passkey or password has replaced this secret; programs need an API token",

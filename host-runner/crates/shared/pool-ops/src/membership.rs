@@ -52,29 +52,37 @@ pub enum AdmissionError {
 impl HostAdmission<'_> {
     /// Makes the joiner enter the pool. Until [`admit`](Self::admit) succeeds, the pool does not know of it.
     pub async fn enter(&self, request: &EnterPool) -> Result<NewMember, AdmissionError> {
-        self.check_keeps_backups().await?;
+        self.check_joiner_revision().await?;
 
         let enter = || self.joiner.enter_pool(self.context, request);
         let entered = WIREGUARD_RETRY.run(enter, ClientError::is_timeout).await;
         entered.map_err(AdmissionError::Joiner)
     }
 
-    /// Any host may prune any repository, so each must know all of the retentions.
-    async fn check_keeps_backups(&self) -> Result<(), AdmissionError> {
+    /// Refuses an older agent that would disregard settings of the pool.
+    async fn check_joiner_revision(&self) -> Result<(), AdmissionError> {
         let joiner = self.joiner.host(self.context).await;
         let joiner = joiner.map_err(AdmissionError::Joiner)?;
         if joiner.revision() >= ApiRevision::CURRENT {
             return Ok(());
         }
 
+        let refused = |error| AdmissionError::Joiner(ClientError::refused("join a pool", error));
+
+        // Any host may prune any repository, so each must know all of the retentions.
         let backups = self.member.backups(self.context).await;
         for status in backups.map_err(AdmissionError::Member)?.jobs.unwrap_or_default() {
             let offsite = status.offsite.map(|offsite| offsite.copy.retention);
             for retention in offsite.into_iter().chain([status.job.spec.retention]) {
-                let checked = joiner.check_retention(&joiner.hostname, retention);
-                checked
-                    .map_err(|error| AdmissionError::Joiner(ClientError::refused("join a pool", error)))?;
+                joiner
+                    .check_retention(&joiner.hostname, retention)
+                    .map_err(refused)?;
             }
+        }
+
+        let console = self.member.web_console(self.context).await;
+        if console.map_err(AdmissionError::Member)?.ldap.is_some() {
+            joiner.check_ldap(&joiner.hostname).map_err(refused)?;
         }
         Ok(())
     }

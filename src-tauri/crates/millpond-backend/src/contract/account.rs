@@ -6,7 +6,7 @@ use serde_json::Value;
 use ts_rs::TS;
 use uuid::Uuid;
 
-use super::QrSymbol;
+use super::{QrSymbol, SessionGrant};
 
 /// Response of `GET /api/sign-in`, which only the web console has.
 #[derive(Debug, Clone, Serialize, TS)]
@@ -14,6 +14,7 @@ pub struct SignInOptions {
     /// The only origin at which passkeys and the identity provider work. `null` if the console has no domain.
     pub origin: Option<String>,
     pub has_identity_provider: bool,
+    pub has_ldap: bool,
 }
 
 /// Body of the web console's `POST /api/login`.
@@ -29,6 +30,15 @@ pub enum SignInProof {
         password: String,
         code: String,
     },
+    /// `account` is a name in the LDAP directory. A user without an authenticator app is given a `totp_secret`, and
+    /// repeats the request with it and its `code`.
+    Ldap {
+        account: String,
+        password: String,
+        code: String,
+        #[ts(optional)]
+        totp_secret: Option<String>,
+    },
     Passkey {
         ceremony: String,
         #[ts(type = "unknown")]
@@ -39,6 +49,22 @@ pub enum SignInProof {
         ceremony: String,
         code: String,
         state: String,
+    },
+}
+
+/// Response of the web console's `POST /api/login`.
+#[derive(Serialize, TS)]
+#[serde(untagged)]
+pub enum SignInOutcome {
+    Granted(SessionGrant),
+    /// A user of the directory gets no session until they have set up an authenticator app.
+    NeedsAuthenticator {
+        totp: TotpSetup,
+    },
+    /// They have now done so.
+    Enrolled {
+        grant: SessionGrant,
+        recovery_codes: Vec<String>,
     },
 }
 
@@ -93,6 +119,11 @@ pub enum AccountChange {
     /// `code` shows that the user's authenticator app has the secret.
     SetPassword {
         password: String,
+        totp_secret: String,
+        code: String,
+    },
+    /// Replaces the authenticator app and the recovery codes, but not the password.
+    SetAuthenticator {
         totp_secret: String,
         code: String,
     },

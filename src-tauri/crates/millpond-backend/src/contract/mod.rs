@@ -22,7 +22,8 @@ mod users;
 mod vm_import;
 
 pub use account::{
-    AccountChange, AccountOverview, Challenge, PasskeySummary, SignInOptions, SignInProof, TotpSetup,
+    AccountChange, AccountOverview, Challenge, PasskeySummary, SignInOptions, SignInOutcome, SignInProof,
+    TotpSetup,
 };
 pub use agent_install::{HostProbe, InstallMethod, InstallPlan, InstallPrivileges, OtherRuntime};
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};

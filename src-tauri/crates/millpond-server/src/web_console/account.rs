@@ -11,14 +11,13 @@ use axum::http::request::Parts;
 use axum::{Extension, Json};
 use millpond_backend::clock;
 use millpond_backend::contract::{AccountChange, AccountOverview, Challenge, PasskeySummary, TotpSetup};
-use millpond_backend::encode_qr;
 use uuid::Uuid;
 
 use super::WebConsole;
 use super::credentials::StoredCredentials;
 use super::error::AuthError;
-use super::login::unix_seconds;
-use super::password::{PasswordLogin, new_totp_secret};
+use super::password::PasswordLogin;
+use super::second_factor::{totp_setup, unix_seconds};
 use crate::auth::bearer_token;
 use crate::connections::Peer;
 use crate::rejection::Rejection;
@@ -96,10 +95,17 @@ impl Account {
     }
 
     fn check_may_change(&self) -> Result<(), AuthError> {
-        // A passkey would still work after the provider has locked the user out.
-        if self.session.origin.method == SignInMethod::Oidc {
+        // A passkey or a password would still work after the provider or the directory has locked the user out.
+        if matches!(
+            self.session.origin.method,
+            SignInMethod::Oidc | SignInMethod::Ldap
+        ) {
             return Err(AuthError::ManagedByProvider);
         }
+        self.check_is_recent()
+    }
+
+    fn check_is_recent(&self) -> Result<(), AuthError> {
         self.is_recent.then_some(()).ok_or(AuthError::StaleSession)
     }
 }
@@ -140,16 +146,8 @@ pub(super) async fn begin_passkey(
 }
 
 pub(super) async fn begin_totp(account: Account) -> Result<Json<TotpSetup>, AuthError> {
-    account.check_may_change()?;
-    let secret = new_totp_secret();
-    let qr = encode_qr(&format!(
-        "otpauth://totp/Millpond:{}?secret={secret}&issuer=Millpond",
-        account.session.user_name
-    ));
-    Ok(Json(TotpSetup {
-        secret,
-        qr: qr.map_err(|error| AuthError::Refused(error.to_api()))?,
-    }))
+    account.check_is_recent()?;
+    totp_setup(&account.session.user_name).map(Json)
 }
 
 pub(super) async fn change(
@@ -157,6 +155,12 @@ pub(super) async fn change(
     account: Account,
     Json(change): Json<AccountChange>,
 ) -> Result<Json<Vec<String>>, AuthError> {
+    match change {
+        AccountChange::EndSession { .. } => {}
+        AccountChange::SetAuthenticator { .. } => account.check_is_recent()?,
+        _ => account.check_may_change()?,
+    }
+
     let _turn = console.credentials_turn.acquire().await;
     let mut stored = account.credentials(&console).await?;
     let (credentials, mut recovery_codes) = (&mut stored.credentials, Vec::new());
@@ -206,12 +210,23 @@ pub(super) async fn change(
             (credentials.password, recovery_codes) = (Some(login), codes);
             SignInMethod::Password
         }
+        AccountChange::SetAuthenticator { totp_secret, code } => {
+            let hash = credentials.password.take().ok_or(AuthError::NoPassword)?.hash;
+            let method = if hash.is_some() {
+                SignInMethod::Password
+            } else {
+                SignInMethod::Ldap
+            };
+
+            let (login, codes) = PasswordLogin::with_authenticator(hash, totp_secret, &code, unix_seconds())?;
+            (credentials.password, recovery_codes) = (Some(login), codes);
+            method
+        }
         AccountChange::RemovePassword => {
             credentials.password = None;
             SignInMethod::Password
         }
     };
-    account.check_may_change()?;
     if credentials.passkeys.is_empty() && credentials.password.is_none() {
         return Err(AuthError::LastCredential);
     }

@@ -2,16 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use api::{USER_NAME_CHARS_MAX, USER_TEXT_CHARS_MAX, UserRole, UserSpec};
+use api::UserRole;
 use serde_json::Value;
 
-/// Highest first.
-const ROLES: [UserRole; 4] = [
-    UserRole::Admin,
-    UserRole::Operator,
-    UserRole::Owner,
-    UserRole::Viewer,
-];
+use super::identity::{Identity, IdentityId, highest_role};
 
 /// Finds a claim by its name, which may be a URL with dots, or else by a path such as `realm_access.roles`.
 pub(super) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
@@ -37,37 +31,19 @@ pub(super) fn groups<'a>(claims: &'a Value, name: &str) -> Vec<&'a str> {
     }
 }
 
-pub(super) fn highest_role(groups: &[&str], roles: &BTreeMap<String, UserRole>) -> Option<UserRole> {
-    ROLES
-        .into_iter()
-        .find(|role| groups.iter().any(|group| roles.get(*group) == Some(role)))
+pub(super) fn role_of(groups: &[&str], roles: &BTreeMap<String, UserRole>) -> Option<UserRole> {
+    highest_role(groups.iter().filter_map(|group| roles.get(*group).copied()))
 }
 
-pub(super) fn new_user(claims: &Value, role: UserRole, is_taken: impl Fn(&str) -> bool) -> UserSpec {
-    let text = |claim: &str| claims[claim].as_str().unwrap_or_default().chars();
-
-    // Leaves room for a number.
-    let stem_of = |claim| {
-        let letters = text(claim)
-            .take_while(|c| *c != '@')
-            .filter(char::is_ascii_alphanumeric);
-        letters
-            .take(USER_NAME_CHARS_MAX - 4)
-            .collect::<String>()
-            .to_ascii_lowercase()
-    };
-    let mut stems = ["preferred_username", "email"].into_iter().map(stem_of);
-    let stem = stems
-        .find(|stem| !stem.is_empty())
-        .unwrap_or_else(|| "user".to_owned());
-
-    let mut names = std::iter::once(stem.clone()).chain((2..10_000).map(|number| format!("{stem}{number}")));
-    UserSpec {
-        display_name: text("name")
-            .filter(|c| !c.is_control())
-            .take(USER_TEXT_CHARS_MAX)
-            .collect(),
-        ..UserSpec::new(names.find(|name| !is_taken(name)).unwrap_or_default(), role)
+pub(super) fn identity(issuer: &str, claims: &Value) -> Identity {
+    let text = |claim: &str| claims[claim].as_str().unwrap_or_default().to_owned();
+    Identity {
+        id: IdentityId::Oidc {
+            issuer: issuer.to_owned(),
+            subject: claims["sub"].clone(),
+        },
+        names: vec![text("preferred_username"), text("email")],
+        display_name: text("name"),
     }
 }
 
@@ -127,7 +103,7 @@ mod tests {
                 Some(UserRole::Owner),
             ),
         ] {
-            assert_eq!(highest_role(&groups(&claims, name), &roles), role, "{claims}");
+            assert_eq!(role_of(&groups(&claims, name), &roles), role, "{claims}");
         }
     }
 
@@ -140,7 +116,7 @@ mod tests {
             (Value::Null, "", "user"),
         ] {
             let claims = json!({"preferred_username": preferred, "email": email, "name": "李\n梅"});
-            let spec = new_user(&claims, UserRole::Owner, |name| name == "admin");
+            let spec = identity("", &claims).new_user(UserRole::Owner, |name| name == "admin");
             assert_eq!((spec.name.as_str(), spec.validate()), (name, Ok(())));
         }
     }

@@ -66,6 +66,11 @@ impl StoredCredentials {
         }))
     }
 
+    /// Returns whether the user has no credentials, not even ones that this version cannot read.
+    pub(super) fn is_unset(&self) -> bool {
+        self.record.value.is_null()
+    }
+
     /// Returns the document to store.
     fn to_value(&self) -> Value {
         const CODES: &str = "/password/recovery_codes";

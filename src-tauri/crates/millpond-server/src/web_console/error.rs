@@ -17,17 +17,20 @@ pub(super) enum AuthError {
     WrongPasskey,
     #[error("the sign-in took too long; try again")]
     CeremonyExpired,
-    #[error("the web console has no domain or no identity provider")]
+    #[error("the web console is not set up for this way of signing in")]
     NotConfigured,
     #[error("cannot sign in through the identity provider: {0}")]
     Provider(String),
+    /// The cause is only logged, because it names the directory's servers and its service account.
+    #[error("the directory is unavailable; try again later, or sign in with a local account")]
+    LdapUnavailable,
     #[error("none of your groups has a role in this pool; ask an administrator")]
     NoRole,
     #[error("your user has been removed from this pool; ask an administrator to admit you again")]
     Removed,
     #[error("sign in again to change your credentials")]
     StaleSession,
-    #[error("your identity provider manages your credentials")]
+    #[error("your identity provider or directory manages your credentials")]
     ManagedByProvider,
     #[error("add another way to sign in before you remove this one")]
     LastCredential,
@@ -35,6 +38,8 @@ pub(super) enum AuthError {
     TooManyPasskeys,
     #[error("a password must have 12 to 200 characters")]
     WeakPassword,
+    #[error("an authenticator app goes with a password; set one first")]
+    NoPassword,
     #[error("the code does not match; check the clocks of the phone and the host")]
     WrongCode,
     #[error(transparent)]
@@ -71,6 +76,7 @@ impl IntoResponse for AuthError {
             Self::CeremonyExpired => "ceremony_expired",
             Self::NotConfigured => "not_configured",
             Self::Provider(_) => "provider",
+            Self::LdapUnavailable => "ldap_unavailable",
             Self::NoRole => "no_role",
             Self::Removed => "removed",
             Self::StaleSession => "stale_session",
@@ -78,6 +84,7 @@ impl IntoResponse for AuthError {
             Self::LastCredential => "last_credential",
             Self::TooManyPasskeys => "too_many_passkeys",
             Self::WeakPassword => "weak_password",
+            Self::NoPassword => "no_password",
             Self::WrongCode => "wrong_code",
         };
         response.error = ApiError::new(ErrorCode::NotAllowed, self.to_string()).with("why", why);

@@ -8,11 +8,14 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::http::{HeaderMap, header};
 use axum::{Extension, Json};
-use millpond_backend::contract::{Challenge, SessionGrant, SessionScope, SignInOptions, SignInProof};
+use millpond_backend::contract::{
+    Challenge, SessionGrant, SessionScope, SignInOptions, SignInOutcome, SignInProof,
+};
 use tokio::time::Instant;
 
 use super::credentials::{StoredCredentials, context_of};
 use super::error::AuthError;
+use super::second_factor::Verified;
 use super::{WebConsole, password};
 use crate::connections::Peer;
 use crate::rejection::Rejection;
@@ -23,6 +26,7 @@ pub(super) async fn options(State(console): State<Arc<WebConsole>>) -> Json<Sign
     Json(SignInOptions {
         origin: console.origin(),
         has_identity_provider: console.settings().oidc.is_some(),
+        has_ldap: console.ldap().is_some(),
     })
 }
 
@@ -48,39 +52,24 @@ pub(super) async fn login(
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
     proof: Result<Json<SignInProof>, JsonRejection>,
-) -> Result<Json<SessionGrant>, AuthError> {
+) -> Result<Json<SignInOutcome>, AuthError> {
     let Json(proof) = proof.map_err(|_| Rejection::NoCredential)?;
-    let is_within_limit = console.attempts.charge(peer, Instant::now());
+
     // Only a password can be guessed. The other proofs stay usable, so that nobody locks out a class behind one address.
-    let (method, checked) = match proof {
-        SignInProof::Password { .. } if !is_within_limit => return Err(Rejection::Throttled.into()),
-        SignInProof::Password { name, password, code } => (
-            SignInMethod::Password,
-            Box::pin(console.check_password(&name, password, &code)).await,
-        ),
-        SignInProof::AccessKey { key } => (
-            SignInMethod::AccessKey,
-            Box::pin(console.check_access_key(key.trim())).await,
-        ),
-        SignInProof::Passkey { ceremony, credential } => (
-            SignInMethod::Passkey,
-            Box::pin(console.check_passkey(&ceremony, credential)).await,
-        ),
-        SignInProof::Oidc {
-            ceremony,
-            code,
-            state,
-        } => (
-            SignInMethod::Oidc,
-            Box::pin(console.check_authorization(&ceremony, code, &state)).await,
-        ),
-    };
-    match &checked {
-        Ok(_) if is_within_limit => console.attempts.refund(peer),
-        Err(reason) if is_within_limit => tracing::warn!(%peer, ?method, %reason, "rejected a sign-in"),
-        _ => {}
+    let is_within_limit = console.attempts.charge(peer, Instant::now());
+    if !is_within_limit && matches!(proof, SignInProof::Password { .. } | SignInProof::Ldap { .. }) {
+        return Err(Rejection::Throttled.into());
     }
-    let user = checked?;
+
+    let (method, checked) = console.check_proof(proof).await;
+    if is_within_limit {
+        match &checked {
+            // An outage of the directory must not use up the attempts of a local administrator at the same address.
+            Ok(_) | Err(AuthError::LdapUnavailable) => console.attempts.refund(peer),
+            Err(reason) => tracing::warn!(%peer, ?method, %reason, "rejected a sign-in"),
+        }
+    }
+
     let user_agent = headers
         .get(header::USER_AGENT)
         .and_then(|value| value.to_str().ok());
@@ -89,21 +78,69 @@ pub(super) async fn login(
         address: peer.to_string(),
         user_agent: user_agent.unwrap_or_default().to_owned(),
     };
-    let token = console
-        .agent()
-        .start_web_session(&context_of(&user), user.id, &origin)
-        .await?
-        .token;
-    console.recent_sign_ins.insert(api::WebSession::id_of(&token));
-    let scope = if user.spec.role == UserRole::Admin {
-        SessionScope::Console
-    } else {
-        SessionScope::Portal
-    };
-    Ok(Json(SessionGrant { token, scope }))
+    Ok(Json(match checked? {
+        Verified::User(user) => SignInOutcome::Granted(console.start_session(&user, &origin).await?),
+        Verified::Enrolled { user, recovery_codes } => SignInOutcome::Enrolled {
+            grant: console.start_session(&user, &origin).await?,
+            recovery_codes,
+        },
+        Verified::NeedsAuthenticator(totp) => SignInOutcome::NeedsAuthenticator { totp },
+    }))
 }
 
 impl WebConsole {
+    async fn check_proof(&self, proof: SignInProof) -> (SignInMethod, Result<Verified, AuthError>) {
+        let (method, user) = match proof {
+            SignInProof::Ldap {
+                account,
+                password,
+                code,
+                totp_secret,
+            } => {
+                let checked = self.check_ldap_account(&account, &password, &code, totp_secret);
+                return (SignInMethod::Ldap, Box::pin(checked).await);
+            }
+            SignInProof::Password { name, password, code } => (
+                SignInMethod::Password,
+                Box::pin(self.check_password(&name, password, &code)).await,
+            ),
+            SignInProof::AccessKey { key } => (
+                SignInMethod::AccessKey,
+                Box::pin(self.check_access_key(key.trim())).await,
+            ),
+            SignInProof::Passkey { ceremony, credential } => (
+                SignInMethod::Passkey,
+                Box::pin(self.check_passkey(&ceremony, credential)).await,
+            ),
+            SignInProof::Oidc {
+                ceremony,
+                code,
+                state,
+            } => (
+                SignInMethod::Oidc,
+                Box::pin(self.check_authorization(&ceremony, code, &state)).await,
+            ),
+        };
+        (method, user.map(Verified::User))
+    }
+
+    async fn start_session(&self, user: &User, origin: &SessionOrigin) -> Result<SessionGrant, AuthError> {
+        let context = context_of(user);
+        let token = self
+            .agent()
+            .start_web_session(&context, user.id, origin)
+            .await?
+            .token;
+        self.recent_sign_ins.insert(api::WebSession::id_of(&token));
+
+        let scope = if user.spec.role == UserRole::Admin {
+            SessionScope::Console
+        } else {
+            SessionScope::Portal
+        };
+        Ok(SessionGrant { token, scope })
+    }
+
     /// Runs a slow hash. Its permit lasts as long as it does, even if the client has gone.
     pub(super) async fn hash<T: Send + 'static>(
         &self,
@@ -134,30 +171,19 @@ impl WebConsole {
     async fn check_password(&self, name: &str, password: String, code: &str) -> Result<User, AuthError> {
         let name = name.trim().to_ascii_lowercase();
         let find = || StoredCredentials::find(self.agent(), |user| user.spec.name == name);
-        let hash = find()
-            .await?
-            .and_then(|stored| Some(stored.credentials.password?.hash));
+        let hash = find().await?.and_then(|stored| stored.credentials.password?.hash);
         let verified = self
             .hash(move || password::verify(hash.as_deref(), &password).then_some(hash))
             .await?;
         let hash = verified.flatten().ok_or(AuthError::WrongPassword)?;
 
+        // The password may have been changed while it was being checked.
         let _turn = self.credentials_turn.acquire().await;
-        let mut stored = find().await?.ok_or(AuthError::WrongPassword)?;
-        // Only someone who has the password counts against this limit, so a stranger cannot lock the user out.
-        let is_accepted = self.wrong_codes.charge(stored.user.id, Instant::now())
-            && (stored.credentials.password.as_mut())
-                .is_some_and(|login| login.hash == hash && login.redeem(code, unix_seconds()));
-        if !is_accepted {
-            tracing::warn!(user = name, "the password is right, but the code is not");
+        let stored = find().await?.ok_or(AuthError::WrongPassword)?;
+        let login = stored.credentials.password.as_ref();
+        if login.and_then(|login| login.hash.as_ref()) != Some(&hash) {
             return Err(AuthError::WrongPassword);
         }
-        self.wrong_codes.refund(stored.user.id);
-        stored.save_use(self.agent()).await?;
-        Ok(stored.user)
+        self.redeem_code(stored, code).await
     }
-}
-
-pub(super) fn unix_seconds() -> u64 {
-    millpond_backend::clock::now().0.as_second().unsigned_abs()
 }

@@ -13,13 +13,16 @@ mod ceremonies;
 mod claims;
 mod credentials;
 mod error;
-mod identities;
+mod identity;
+mod ldap;
 mod login;
 mod oidc;
 mod packages;
 mod passkeys;
 mod password;
+mod provisioning;
 mod reverse_proxy;
+mod second_factor;
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, LocalConnector, RequestContext};
-use api::{Lan, SESSION_TOKEN_PREFIX, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings};
+use api::{Lan, LdapSettings, SESSION_TOKEN_PREFIX, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -39,6 +42,7 @@ use uuid::Uuid;
 
 use self::ceremonies::Ceremonies;
 use self::error::AuthError;
+pub use self::ldap::check_ldap;
 use super::access::ServerAccess;
 use super::auth::{bearer_token, require_console_session};
 use super::call::StaleSignIn;
@@ -59,6 +63,7 @@ const CONCURRENT_HASHES_MAX: usize = 2;
 struct WebConsole {
     host: Arc<ServingHost>,
     proxy: watch::Receiver<Option<WebConsoleProxy>>,
+    ldap: watch::Receiver<Option<LdapSettings>>,
     sign_in: SignIn,
     ceremonies: Ceremonies,
     attempts: Throttle,
@@ -87,6 +92,10 @@ impl WebConsole {
     fn proxy(&self) -> Option<WebConsoleProxy> {
         self.proxy.borrow().clone()
     }
+
+    fn ldap(&self) -> Option<LdapSettings> {
+        self.ldap.borrow().clone()
+    }
 }
 
 /// Serves the pool of the agent at `agent_socket` until Ctrl-C or SIGTERM. `socket` must be non-blocking.
@@ -106,21 +115,22 @@ pub async fn serve(
     )?);
     let listener = Listener::tls_under_any_name(socket.try_into()?, certificate).limited_to(current_lan);
     let (proxy, current_proxy) = watch::channel(config.proxy);
+    let (directory, current_directory) = watch::channel(config.ldap);
     let host = Arc::new(ServingHost {
         agent,
         settings: watch::Sender::new(config.settings),
     });
     let app = App::start_on_host(data_dir, &host).await?;
-    let following = follow_pool(Arc::clone(&app), Arc::clone(&host), pem, proxy, lan);
-    let following = app.shutdown_token().clone().run_until_cancelled_owned(following);
-    app.spawn(async {
-        following.await;
-    });
+    spawn_until_shutdown(
+        &app,
+        follow_pool(Arc::clone(&app), Arc::clone(&host), pem, proxy, directory, lan),
+    );
 
     let access = Arc::new(ServerAccess::for_web_console(data_dir));
     let console = Arc::new(WebConsole {
         host,
         proxy: current_proxy,
+        ldap: current_directory,
         sign_in: SignIn::new(Arc::clone(&app), Arc::clone(&access)),
         ceremonies: Ceremonies::default(),
         attempts: Throttle::default(),
@@ -130,6 +140,8 @@ pub async fn serve(
         hashes: Arc::new(Semaphore::new(CONCURRENT_HASHES_MAX)),
         credentials_turn: Semaphore::new(1),
     });
+    spawn_until_shutdown(&app, ldap::watch_accounts(Arc::clone(&console)));
+
     let own_routes = Router::new()
         .route("/sign-in", get(login::options))
         .route("/sign-in/passkey", post(login::begin_with_passkey))
@@ -155,6 +167,16 @@ pub async fn serve(
     Ok(())
 }
 
+fn spawn_until_shutdown(app: &App, task: impl Future<Output = ()> + Send + 'static) {
+    let task = app
+        .shutdown_token()
+        .clone()
+        .run_until_cancelled_owned(Box::pin(task));
+    app.spawn(async {
+        task.await;
+    });
+}
+
 /// Returns the only clients that the console admits, or `None` if it is public.
 fn lan_only(config: &WebConsoleConfig) -> Option<Lan> {
     let networks = config.lan.iter().filter_map(|network| network.parse().ok());
@@ -167,6 +189,7 @@ async fn follow_pool(
     host: Arc<ServingHost>,
     pem: watch::Sender<String>,
     proxy: watch::Sender<Option<WebConsoleProxy>>,
+    directory: watch::Sender<Option<LdapSettings>>,
     lan: watch::Sender<Option<Lan>>,
 ) {
     loop {
@@ -178,6 +201,11 @@ async fn follow_pool(
             host.settings.send_replace(config.settings);
             pem.send_replace(config.certificate);
             proxy.send_replace(config.proxy);
+
+            // Each notification has the signed-in users checked against the directory.
+            if *directory.borrow() != config.ldap {
+                directory.send_replace(config.ldap);
+            }
         }
         tokio::time::sleep(REFRESH_INTERVAL).await;
     }

@@ -187,7 +187,7 @@ impl WebConsole {
         let claims = provider.claims(code, started).await?;
 
         let groups = claims::groups(&claims, provider.groups_claim());
-        let role = claims::highest_role(&groups, &provider.settings.roles);
+        let role = claims::role_of(&groups, &provider.settings.roles);
         if role.is_none() {
             tracing::info!(
                 claim = provider.groups_claim(),
@@ -196,6 +196,7 @@ impl WebConsole {
             );
         }
 
-        self.provision(&provider.settings, &claims, role).await
+        let identity = claims::identity(&provider.settings.issuer, &claims);
+        self.provision(&identity, role, provider.settings.quota).await
     }
 }

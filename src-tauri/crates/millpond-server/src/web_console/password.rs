@@ -15,8 +15,8 @@ const RECOVERY_CODES: usize = 10;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PasswordLogin {
-    /// Argon2id, as a PHC string.
-    pub(super) hash: String,
+    /// Argon2id, as a PHC string. A user of the LDAP directory has none, and so cannot sign in without the directory.
+    pub(super) hash: Option<String>,
     totp_secret: String,
     /// The time step of the last code that was accepted. Only later ones are.
     last_step: u64,
@@ -35,17 +35,27 @@ impl PasswordLogin {
         if !PASSWORD_CHARS.contains(&password.chars().count()) {
             return Err(AuthError::WeakPassword);
         }
-        let last_step = step_of(&totp_secret, code, now_unix_s).ok_or(AuthError::WrongCode)?;
         let hash = Argon2::default()
             .hash_password(normalize(password).as_bytes())
             .map_err(|_| AuthError::WeakPassword)?;
+        Self::with_authenticator(Some(hash.to_string()), totp_secret, code, now_unix_s)
+    }
+
+    /// Sets up the second factor of a password, and also returns the recovery codes.
+    pub(super) fn with_authenticator(
+        hash: Option<String>,
+        totp_secret: String,
+        code: &str,
+        now_unix_s: u64,
+    ) -> Result<(Self, Vec<String>), AuthError> {
+        let last_step = step_of(&totp_secret, code, now_unix_s).ok_or(AuthError::WrongCode)?;
         let codes: Vec<String> = std::iter::repeat_with(user_secret::generate)
             .take(RECOVERY_CODES)
             .collect();
         let recovery_codes = codes.iter().map(|code| user_secret::digest(code)).collect();
         Ok((
             Self {
-                hash: hash.to_string(),
+                hash,
                 totp_secret,
                 last_step,
                 recovery_codes,
@@ -119,7 +129,7 @@ mod tests {
 
     #[test]
     fn password_matches_in_any_unicode_form() {
-        let hash = login().0.hash;
+        let hash = login().0.hash.unwrap();
         assert!(hash.starts_with("$argon2id$"));
         assert!(verify(Some(&hash), "cafe\u{301} au lait, please"));
         assert!(!verify(Some(&hash), "cafe au lait, please") && !verify(None, ""));

@@ -3,9 +3,10 @@
 //! | Key | Content |
 //! |---|---|
 //! | `shared/…` | Templates and settings, which the desktop apps and the web console read and write |
-//! | `web-console/…` | The console's settings and its reverse proxy |
+//! | `web-console/…` | The console's settings, its reverse proxy and its LDAP directory |
 //! | `accounts/USER/…`, `sessions/USER/…` | A user's credentials and sessions |
-//! | `identities/DIGEST`, `refused-identities/DIGEST` | The user of an identity of single sign-on, and its last refusal |
+//! | `identities/DIGEST`, `refused-identities/DIGEST` | The user of an identity of single sign-on or the directory, and its last refusal |
+//! | `ldap-accounts/USER`, `ldap-outage` | A user's account in the directory, and that a host cannot reach the directory |
 //! | `certificates/ID/…`, `acme-account` | The certificates of the console and of services |
 //! | `domain/…` | The pool's domain, its names, its own certificate authority and its DNS record |
 //! | `image-hosts/HOST`, `image-names/ARCHITECTURE/NAME` | Each host's images, and which version a name stands for |
@@ -46,6 +47,8 @@ use crate::sys::steady_clock::trusted_now;
 pub const INHERITED_VERSION: i64 = 1;
 pub const WEB_CONSOLE_SETTINGS: &str = "web-console/settings";
 pub const WEB_CONSOLE_PROXY: &str = "web-console/proxy";
+/// Apart from the settings, which an agent of the previous release would store again without it.
+pub const WEB_CONSOLE_LDAP: &str = "web-console/ldap";
 /// Above this, only deletions, changes and what other hosts have already accepted are stored. Sessions, which expire,
 /// have a limit per user instead.
 const RECORDS_MAX: usize = 20_000;

@@ -1,15 +1,31 @@
-//! The identities of single sign-on whose users have been removed.
+//! The users who come from single sign-on or from the LDAP directory.
 //!
 //! The web console refuses an identity that is linked to a user who no longer exists, and records that. Without the
 //! link, the next sign-in creates a new user.
 
-use api::{ApiError, RefusedIdentity};
+use api::{ApiError, LdapSettings, RefusedIdentity};
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::UserManager;
 
 impl UserManager {
+    /// Returns whether a user comes from the directory. They must have no personal secret, because it would still work
+    /// after their account there has been disabled.
+    pub fn is_ldap_user(&self, user: Uuid) -> bool {
+        let account: Option<Uuid> = self.cluster_network.records.get(&LdapSettings::account_key(user));
+        account.is_some()
+    }
+
+    /// Forgets which account in the directory a removed user had.
+    pub async fn delete_ldap_account(&self, user: Uuid) {
+        let deletions = self
+            .cluster_network
+            .records
+            .deletions(&LdapSettings::account_key(user));
+        super::log_failure(self.cluster_network.publish(deletions).await);
+    }
+
     /// Lists the refused identities, latest first.
     pub fn refused_identities(&self) -> Vec<RefusedIdentity> {
         let mut refused: Vec<_> = self.refusals().map(|(_, identity)| identity).collect();

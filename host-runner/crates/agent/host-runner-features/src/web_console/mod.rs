@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, ErrorCode, PoolRecord, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus,
+    ApiError, ErrorCode, LdapSettings, PoolRecord, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings,
+    WebConsoleStatus,
 };
 use pki::{pem, self_signed};
 use serde_json::json;
@@ -21,7 +22,7 @@ use self::process::ServerProcess;
 use crate::cluster::certificates::IssuedCertificate;
 use crate::cluster::mesh::{ClusterNetwork, PoolStanding};
 use crate::cluster::names::{FIRST_USE_PREFIX, PoolDomain};
-use crate::cluster::records::{WEB_CONSOLE_PROXY, WEB_CONSOLE_SETTINGS};
+use crate::cluster::records::{WEB_CONSOLE_LDAP, WEB_CONSOLE_PROXY, WEB_CONSOLE_SETTINGS};
 use crate::scheduler::auto_balance::address_conflict::is_held_elsewhere;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::Periodic;
@@ -76,6 +77,31 @@ impl WebConsole {
             .await
     }
 
+    fn ldap(&self) -> Option<LdapSettings> {
+        self.mesh.records.get(WEB_CONSOLE_LDAP)
+    }
+
+    /// Stores a directory only if it works, so that a mistake signs nobody out. Returns what a client may see of it.
+    pub async fn set_ldap(&self, settings: LdapSettings) -> Result<LdapSettings, ApiError> {
+        if self.settings().is_none() {
+            let message = "cannot set the directory: the web console is disabled; enable it first";
+            return Err(ApiError::new(ErrorCode::WrongState, message));
+        }
+
+        let mut settings = validation::normalize_ldap(settings, self.ldap())?;
+        settings.roles = process::check_ldap(&settings).await?;
+
+        let record = self.mesh.records.edit(WEB_CONSOLE_LDAP, json!(settings));
+        self.mesh.publish(vec![record]).await?;
+        Ok(without_password(settings))
+    }
+
+    pub async fn remove_ldap(&self) -> Result<(), ApiError> {
+        self.mesh
+            .publish(self.mesh.records.deletions(WEB_CONSOLE_LDAP))
+            .await
+    }
+
     /// Returns the console's host name under the pool's domain, which fixes its domain, its hosts and its proxy.
     fn published_name(&self) -> Option<String> {
         let domain = PoolDomain::read(&self.mesh.records)?;
@@ -105,6 +131,7 @@ impl WebConsole {
                 .err()
                 .or(has_no_host.then(|| "all of its hosts have left the pool; choose others".to_owned())),
             proxy: self.proxy(),
+            ldap: self.ldap().map(without_password),
             settings: Some(settings),
         }
     }
@@ -121,6 +148,7 @@ impl WebConsole {
             certificate: certificate::current(&self.mesh.records)?.pem,
             lan: lan.networks().iter().map(ToString::to_string).collect(),
             proxy: self.proxy(),
+            ldap: self.ldap(),
             settings,
         })
     }
@@ -172,8 +200,8 @@ impl WebConsole {
 
     /// Stops the console on all hosts and ends its sessions. Credentials and certificates stay.
     pub async fn disable(&self) -> Result<(), ApiError> {
-        let deletions =
-            [WEB_CONSOLE_SETTINGS, SESSIONS_PREFIX].map(|prefix| self.mesh.records.deletions(prefix));
+        let deletions = [WEB_CONSOLE_SETTINGS, WEB_CONSOLE_LDAP, SESSIONS_PREFIX]
+            .map(|prefix| self.mesh.records.deletions(prefix));
         self.mesh.publish(deletions.concat()).await
     }
 
@@ -325,6 +353,13 @@ impl WebConsole {
             pool_names: self.pool_names(settings),
             host_addresses: self.host_addresses(settings),
         }
+    }
+}
+
+fn without_password(settings: LdapSettings) -> LdapSettings {
+    LdapSettings {
+        password: String::new(),
+        ..settings
     }
 }
 

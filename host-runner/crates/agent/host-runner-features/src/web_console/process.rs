@@ -1,9 +1,13 @@
 //! Starts and stops `millpond-web`. It ends with the agent, without which it can do nothing, so an update replaces both.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use api::{ApiError, ErrorCode, LdapSettings, UserRole};
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
 use crate::network::PortReservation;
@@ -12,6 +16,7 @@ use crate::sys::paths::AgentPaths;
 const PROGRAM: &str = "millpond-web";
 const SYSTEM_SOCKET: &str = "/run/host-runner/api.sock";
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(30);
+const LDAP_CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 /// `DynamicUser` implies a read-only file system and `NoNewPrivileges`. Source: systemd.exec(5).
 const UNIT_PROPERTIES: [&str; 14] = [
     "Description=Millpond web console",
@@ -60,12 +65,7 @@ impl ServerProcess {
 
     /// Starts the server, in place of one that does not listen.
     pub async fn start(&mut self, port: u16) -> Result<(), String> {
-        let program = std::env::current_exe()
-            .map(|agent| agent.with_file_name(PROGRAM))
-            .ok();
-        let program = program
-            .filter(|program| program.exists())
-            .ok_or("millpond-web is not installed next to the agent; reinstall the agent")?;
+        let program = find_program()?;
         drop(
             PortReservation::bind(port, true)
                 .map_err(|error| format!("cannot listen on port {port} ({error}); choose another"))?,
@@ -108,6 +108,54 @@ impl ServerProcess {
             let _not_loaded = run(Command::new("systemctl").args(["stop", PROGRAM])).await;
         }
     }
+}
+
+fn find_program() -> Result<PathBuf, String> {
+    let program = std::env::current_exe().map(|agent| agent.with_file_name(PROGRAM));
+    program
+        .ok()
+        .filter(|program| program.exists())
+        .ok_or_else(|| format!("{PROGRAM} is not installed next to the agent; reinstall the agent"))
+}
+
+/// Tries a directory, and returns its roles by the DN of each group. The server's program does that, so that the check
+/// is the code that signs users in, and root parses nothing that the directory sends.
+pub async fn check_ldap(settings: &LdapSettings) -> Result<BTreeMap<String, UserRole>, ApiError> {
+    let failure = |code, cause: String| ApiError::new(code, format!("cannot check the directory: {cause}"));
+    let program = find_program().map_err(|cause| failure(ErrorCode::Internal, cause))?;
+
+    match tokio::time::timeout(LDAP_CHECK_TIMEOUT, run_ldap_check(&program, settings)).await {
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(error)) => Err(failure(
+            ErrorCode::Internal,
+            format!("{PROGRAM} has failed: {error}"),
+        )),
+        Err(_) => Err(failure(ErrorCode::TimedOut, "it answers too slowly".to_owned())),
+    }
+}
+
+async fn run_ldap_check(
+    program: &Path,
+    settings: &LdapSettings,
+) -> io::Result<Result<BTreeMap<String, UserRole>, ApiError>> {
+    let request = serde_json::to_vec(settings)?;
+    let mut child = Command::new(program)
+        .arg("--check-ldap")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+
+    // Not as an argument, where every local user could read the password.
+    if let Some(mut input) = child.stdin.take() {
+        input.write_all(&request).await?;
+    }
+
+    let output = child.wait_with_output().await?;
+    if !output.status.success() {
+        return Err(io::Error::other(output.status.to_string()));
+    }
+    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 async fn run(command: &mut Command) -> Result<(), String> {

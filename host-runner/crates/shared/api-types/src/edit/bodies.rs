@@ -8,10 +8,11 @@ use crate::strict::{self, Malformed};
 use crate::{
     AppDefinition, AppProject, AppSettings, BackupConfig, BackupExpiry, BootDeviceKind, CreateInstance,
     DiskLimit, DiskSpec, DomainSettings, EnableMetricsListener, Firewall, FirewallDirection, Hardware,
-    HardwareConfig, InstanceSpec, MailServer, Mib, NetworkLimit, NotificationTarget, OffsiteCopy, Overcommit,
-    PowerSchedule, ProxySettings, PublishedName, Registry, ReplicationRequest, Schedule, ServiceScale,
-    ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetMemoryLimit, SetPoolNotificationTarget,
-    SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec, WebConsoleProxy, WebConsoleSettings,
+    HardwareConfig, InstanceSpec, LdapSettings, MailServer, Mib, NetworkLimit, NotificationTarget,
+    OffsiteCopy, Overcommit, PowerSchedule, ProxySettings, PublishedName, Registry, ReplicationRequest,
+    Schedule, ServiceScale, ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetMemoryLimit,
+    SetPoolNotificationTarget, SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec,
+    WebConsoleProxy, WebConsoleSettings,
 };
 
 impl Editable for AppDefinition {}
@@ -20,6 +21,7 @@ impl Editable for AppSettings {}
 impl Editable for BackupExpiry {}
 impl Editable for DomainSettings {}
 impl Editable for EnableMetricsListener {}
+impl Editable for LdapSettings {}
 impl Editable for Overcommit {}
 impl Editable for PowerSchedule {}
 impl Editable for PublishedName {}

@@ -24,7 +24,7 @@ pub(super) const NEW_MEMBERS: [(&str, &str); 10] = [
 
 /// Settings of which some decide who gets access or a secret, and the others to what, each set with its struct. An edit
 /// that changes one of a set states all, or it could combine with someone else's into what neither has asked for.
-pub(super) const INSEPARABLE: [(&str, &[&str]); 10] = [
+pub(super) const INSEPARABLE: [(&str, &[&str]); 11] = [
     ("AcmeOrder", &["directory", "directory_ca"]),
     (
         "DnsSettings",
@@ -36,6 +36,10 @@ pub(super) const INSEPARABLE: [(&str, &[&str]); 10] = [
             "directory",
             "directory_ca",
         ],
+    ),
+    (
+        "LdapSettings",
+        &["servers", "user", "password", "ca_certificate", "roles"],
     ),
     (
         "MailServer",

@@ -159,6 +159,7 @@ fn every_member_stays_if_omitted_and_is_removed_by_null_and_by_the_client() {
         violations::<DomainSettings>(),
         violations::<EnableMetricsListener>(),
         violations::<HardwareConfig>(),
+        violations::<LdapSettings>(),
         violations::<MailServer>(),
         violations::<NotificationTarget>(),
         violations::<OffsiteCopy>(),
@@ -426,6 +427,7 @@ fn inseparable_settings_exist() {
     for add_schema in [
         add::<AcmeOrder>,
         add::<DnsSettings>,
+        add::<LdapSettings>,
         add::<MailServer>,
         add::<OidcSettings>,
         add::<ProxySettings>,

@@ -318,8 +318,8 @@ pub use vm_import::{
     is_checkpoint_of,
 };
 pub use web_console::{
-    OidcSettings, RefusedIdentity, SESSION_TOKEN_PREFIX, SessionOrigin, SignInMethod, StartedSession,
-    WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus, WebSession,
+    LdapSettings, OidcSettings, RefusedIdentity, SESSION_TOKEN_PREFIX, SessionOrigin, SignInMethod,
+    StartedSession, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus, WebSession,
 };
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 

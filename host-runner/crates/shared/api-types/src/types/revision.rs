@@ -111,6 +111,16 @@ impl HostInfo {
         Err(version_mismatch(name, "rehearsal", message))
     }
 
+    /// Refuses an LDAP directory, if the agent would not keep its users from getting a personal link.
+    pub fn check_ldap(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!("cannot sign users in through an LDAP directory; upgrade the agent on {name}");
+        Err(version_mismatch(name, "ldap", message))
+    }
+
     /// Returns whether the agent can carry out a batch that changes these hosts.
     pub fn can_run_batch(&self, mut hosts: impl Iterator<Item = Uuid>) -> bool {
         let peers = self.links.as_ref().map_or(&[][..], |network| &network.machines);

@@ -208,7 +208,8 @@ pub struct SetUsers {
 pub struct SavedUser {
     /// The user.
     pub user: User,
-    /// The new personal secret, which cannot be retrieved again. Absent if the secret is unchanged.
+    /// The new personal secret, which cannot be retrieved again. Absent if the secret is unchanged, and for a
+    /// user of the LDAP directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub secret: Option<String>,

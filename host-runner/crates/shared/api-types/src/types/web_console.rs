@@ -84,6 +84,40 @@ pub struct OidcSettings {
     pub quota: Quota,
 }
 
+/// An LDAP directory, such as Active Directory, with whose accounts users sign in.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(default)]
+pub struct LdapSettings {
+    /// One to four servers, in the order in which they are tried: `ldaps://HOST[:PORT]`, or `ldap://HOST[:PORT]` for
+    /// STARTTLS. The scheme defaults to `ldaps`.
+    pub servers: Vec<String>,
+    /// The service account, which only needs to read: its DN, or in Active Directory also `NAME@DOMAIN`.
+    pub user: String,
+    /// The service account's password. Responses omit it. If it is empty in a request, the stored one stays, unless
+    /// the request adds a server, or changes the account or the CA certificate.
+    pub password: String,
+    /// A certificate authority to trust besides those of the host, in PEM format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub ca_certificate: Option<String>,
+    /// The role for each group, at most 64. A user gets the highest of theirs, and cannot sign in without any. A request
+    /// may have a group's name, which is stored as its DN.
+    pub roles: BTreeMap<String, UserRole>,
+    /// The quota that a user gets at their first sign-in.
+    pub quota: Quota,
+}
+
+#[doc(hidden)]
+impl LdapSettings {
+    /// Starts the key of each pool record that has the ID of a user's account in the directory.
+    pub const ACCOUNTS_PREFIX: &str = "ldap-accounts/";
+
+    /// Returns the key of the pool record that a user has if they come from the directory.
+    pub fn account_key(user: Uuid) -> String {
+        format!("{}{user}", Self::ACCOUNTS_PREFIX)
+    }
+}
+
 /// A reverse proxy that serves the web console over HTTPS, under the console's domain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct WebConsoleProxy {
@@ -111,14 +145,14 @@ fn https_origin(host: &str, port: u16) -> String {
     }
 }
 
-/// Someone whose user was removed, and who has since tried to sign in through the identity provider.
+/// Someone whose user was removed, and who has since tried to sign in through the identity provider or the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct RefusedIdentity {
     /// ID of the removed user.
     pub id: Uuid,
-    /// The user name that follows from the provider's claims.
+    /// The user name that follows from their account there.
     pub name: String,
-    /// The full name, according to the provider.
+    /// The full name in that account.
     pub display_name: String,
     /// Time of the last attempt.
     pub refused_at: Timestamp,
@@ -149,6 +183,10 @@ pub struct WebConsoleStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub proxy: Option<WebConsoleProxy>,
+    /// The LDAP directory, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub ldap: Option<LdapSettings>,
 }
 
 /// What the console's server needs, including the secrets.
@@ -166,6 +204,9 @@ pub struct WebConsoleConfig {
     /// The reverse proxy in front of it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<WebConsoleProxy>,
+    /// The LDAP directory, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ldap: Option<LdapSettings>,
 }
 
 /// How a user has proved who they are.
@@ -180,6 +221,8 @@ pub enum SignInMethod {
     Password,
     /// Through the identity provider.
     Oidc,
+    /// With the password of their account in the LDAP directory, and a one-time code.
+    Ldap,
     /// A method added in a newer version.
     #[serde(other)]
     Unknown,

@@ -1398,6 +1398,8 @@ macro_rules! tables { ($expand:ident) => {
         }
 
         /// Issues a new personal secret, which replaces the previous one. It appears only in this response.
+        ///
+        /// A user of the LDAP directory gets none, and sets up their authenticator app again at their next sign-in.
         ISSUE_USER_SECRET: POST "/v1/users/{id}/secret" (id: Uuid = "User ID") -> SavedUser {
             client: issue_user_secret "issue a secret";
             with: audit(AuditAction::UserSecret), peers(), roles(ADMIN);
@@ -1540,7 +1542,23 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The web console has no proxy";
         }
 
-        /// Lists the removed users of single sign-on who have tried to sign in again, latest first.
+        /// Lets users sign in to the web console with their accounts in an LDAP directory, or changes its settings.
+        ///
+        /// The settings are stored only if this host can use every server, and finds every group.
+        SET_WEB_CONSOLE_LDAP: PUT "/v1/web-console/ldap" () body(&LdapSettings) -> LdapSettings {
+            client: set_web_console_ldap "set the web console's directory" desktop;
+            with: edit(), audit(AuditAction::WebConsoleSet), timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 200, 400 "A setting is invalid, or the directory cannot be used", 409 "The web console is disabled";
+        }
+
+        /// Removes the web console's LDAP directory, and ends the sessions of its users. Idempotent.
+        REMOVE_WEB_CONSOLE_LDAP: DELETE "/v1/web-console/ldap" () -> () {
+            client: remove_web_console_ldap "remove the web console's directory" desktop;
+            with: audit(AuditAction::WebConsoleSet);
+            responses: 204 "The web console has no directory";
+        }
+
+        /// Lists the removed users of single sign-on or the directory who have tried to sign in again, latest first.
         LIST_REFUSED_IDENTITIES: GET "/v1/web-console/refused-identities" () -> [RefusedIdentity] {
             client: refused_identities "list refused sign-ins" desktop;
             responses: 200;
