@@ -164,7 +164,7 @@ pub use ups::{UpsCommand, UpsSetArgs, UpsStatusArgs};
 pub use user::{RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
 pub use web_console::{
     CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, SetupArgs, WebConsoleCommand,
-    WebConsoleEnableArgs, WebConsoleProxyArgs,
+    WebConsoleEnableArgs, WebConsoleLdapArgs, WebConsoleProxyArgs,
 };
 
 /// Millpond host agent: runs and manages the instances (VMs) of a host.

@@ -24,6 +24,8 @@ pub enum UserCommand {
     #[command(after_long_help = include_str!("topics/revocation.txt"))]
     Remove(UserNameArgs),
     /// Replace a user's personal secret and print the new one
+    ///
+    /// A user of the LDAP directory gets none, and sets up their authenticator app again at their next sign-in.
     Secret(UserNameArgs),
 }
 
@@ -119,14 +121,14 @@ pub struct UserNameArgs {
     pub output: JsonArgs,
 }
 
-fn parse_count_limit(text: &str) -> Result<Clearable<u32>, String> {
+pub(super) fn parse_count_limit(text: &str) -> Result<Clearable<u32>, String> {
     parse_clearable(text, |text| {
         text.parse()
             .map_err(|_| "expected a whole number, or none".to_owned())
     })
 }
 
-fn parse_size_limit(text: &str) -> Result<Clearable<Mib>, String> {
+pub(super) fn parse_size_limit(text: &str) -> Result<Clearable<Mib>, String> {
     parse_clearable(text, parse_size)
 }
 

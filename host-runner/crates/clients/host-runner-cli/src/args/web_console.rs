@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use api::Mib;
 use clap::{ArgGroup, Args, Subcommand};
 use uuid::Uuid;
 
@@ -46,9 +47,15 @@ pub enum WebConsoleCommand {
     /// The manual has examples for nginx and for Caddy, which obtains its own certificate if you omit the
     /// first `tls` line.
     Proxy(WebConsoleProxyArgs),
-    /// List the removed users of single sign-on who have tried to sign in again
+    /// Let users sign in with their LDAP or Active Directory accounts; options that you omit keep their values
+    ///
+    /// Nothing is saved unless every server works and every group is found. Without options, this tests the stored
+    /// settings and prints them.
+    #[command(after_long_help = include_str!("topics/ldap.txt"))]
+    Ldap(Box<WebConsoleLdapArgs>),
+    /// List the removed users of single sign-on or the directory who have tried to sign in again
     Refused(PoolQueryArgs),
-    /// Let a removed user of single sign-on sign in again, as a new user
+    /// Let a removed user of single sign-on or the directory sign in again, as a new user
     Admit {
         #[command(flatten)]
         target: TargetArgs,
@@ -144,6 +151,65 @@ pub struct WebConsoleProxyArgs {
 
     /// Stop using a proxy
     #[arg(long, group = "change", conflicts_with_all = ["from", "port"])]
+    pub off: bool,
+}
+
+/// Options of `web-console ldap`.
+#[derive(Debug, Args)]
+pub struct WebConsoleLdapArgs {
+    #[command(flatten)]
+    pub query: PoolQueryArgs,
+
+    /// Up to four servers, in the order in which they are tried; required at first
+    ///
+    /// A server is `HOST` or `ldaps://HOST:PORT` for TLS, by default on port 636, or `ldap://HOST:PORT` for STARTTLS,
+    /// by default on port 389.
+    #[arg(long, value_name = "SERVER,...", value_delimiter = ',')]
+    pub servers: Vec<String>,
+
+    /// Service account: its DN, or in Active Directory also `NAME@DOMAIN`; required at first
+    #[arg(long, value_name = "NAME")]
+    pub user: Option<String>,
+
+    /// File that contains the service account's password; `-` for stdin
+    ///
+    /// It is needed again with a new server, account or CA certificate.
+    #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
+    pub password_file: Option<PathBuf>,
+
+    /// PEM file with a certificate authority to trust for the servers, or their self-signed certificates, or `none`
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<Clearable<PathBuf>>,
+
+    /// Name or DN of a group whose members are administrators, or `none`; repeatable, and replaces the role's groups
+    #[arg(long, value_name = "GROUP")]
+    pub admin_group: Vec<String>,
+
+    /// The same for operators
+    #[arg(long, value_name = "GROUP")]
+    pub operator_group: Vec<String>,
+
+    /// The same for owners
+    #[arg(long, value_name = "GROUP")]
+    pub owner_group: Vec<String>,
+
+    /// The same for viewers
+    #[arg(long, value_name = "GROUP")]
+    pub viewer_group: Vec<String>,
+
+    /// Quota of instances for a new user, or `none`; at first 2
+    #[arg(long, value_name = "COUNT", value_parser = super::user::parse_count_limit)]
+    pub instances: Option<Clearable<u32>>,
+
+    /// Quota of memory for a new user, or `none`; at first 4GiB
+    #[arg(long, value_name = "SIZE", value_parser = super::user::parse_size_limit)]
+    pub memory: Option<Clearable<Mib>>,
+
+    /// Remove the directory, and end the sessions of its users
+    #[arg(long, conflicts_with_all = [
+        "servers", "user", "password_file", "ca_file", "admin_group", "operator_group", "owner_group", "viewer_group",
+        "instances", "memory",
+    ])]
     pub off: bool,
 }
 

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use api::{
-    ApiError, ErrorCode, PoolRecord, UserRecord, UserRole, UserSpec, WebConsoleSettings, WebConsoleStatus,
+    ApiError, ErrorCode, LdapSettings, PoolRecord, User, UserRecord, UserRole, UserSpec, WebConsoleSettings,
+    WebConsoleStatus,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::wait::Waiter;
-use super::{CommandError, print, print_notice};
+use super::{CommandError, print, print_notice, refusal};
 use crate::args::{CommonArgs, SetupArgs};
 use crate::sys::clock::now;
 
@@ -111,6 +112,8 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
             saved
         }
         Some(user) => {
+            check_is_local(agent, &user).await?;
+
             let spec = UserSpec {
                 role: UserRole::Admin,
                 ends_at: None,
@@ -134,6 +137,21 @@ async fn invite_administrator(agent: &AgentClient, name: &str) -> Result<String,
         let message = "the agent's response has no secret";
         RequestError::Failed(ApiError::new(ErrorCode::ProtocolViolation, message))
     })
+}
+
+/// Refuses a user of the LDAP directory, who cannot have a link.
+async fn check_is_local(agent: &AgentClient, user: &User) -> Result<(), RequestError> {
+    let key = LdapSettings::account_key(user.id);
+    let stored = agent.client.records(&agent.context, &key, None).await;
+    if stored.map_err(|err| agent.wrap_error(err))?.records.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "cannot give {} a link: that user signs in through the directory; choose another name with --user",
+        user.spec.name
+    );
+    Err(refusal(ErrorCode::NameTaken, message))
 }
 
 /// Keeps the link of a host that is alone from opening a pool to which that host is added later.

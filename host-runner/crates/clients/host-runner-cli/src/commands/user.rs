@@ -68,6 +68,11 @@ pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, 
             let user = agent.find_user(&args.name).await?;
             let issued = agent.client.issue_user_secret(&agent.context, user.id).await;
             let issued = issued.map_err(|err| agent.wrap_error(err))?;
+            if issued.secret.is_none() {
+                print_notice(
+                    "this user of the directory sets up their authenticator app again at their next sign-in",
+                );
+            }
             print_saved(&issued, is_json)?;
             print_link(&agent, &issued).await;
             agent.warn_of_unconfirmed_hosts().await;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use api::{ErrorCode, WebConsoleProxy, WebConsoleSettings};
+use api::{ErrorCode, LdapSettings, Mib, Quota, UserRole, WebConsoleProxy, WebConsoleSettings};
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::{pluralize, sanitize_line, wire_name};
@@ -10,11 +10,22 @@ use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, print_json};
 use super::table::{Align, Table};
 use super::{CommandError, edit, print, print_notice, refusal, text_file};
-use crate::args::{CommonArgs, WebConsoleCommand, WebConsoleEnableArgs, WebConsoleProxyArgs};
+use crate::args::{
+    CommonArgs, WebConsoleCommand, WebConsoleEnableArgs, WebConsoleLdapArgs, WebConsoleProxyArgs,
+};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 const HTTPS_PORT: u16 = 443;
+
+/// Nobody approves the users that a directory brings, so they start with a limit.
+const NEW_USER_QUOTA: Quota = Quota {
+    instances: Some(2),
+    vcpus: None,
+    memory_mib: Some(Mib(4096)),
+    disk_mib: None,
+    snapshots: None,
+};
 
 /// Runs a `web-console` subcommand.
 pub async fn run(common: &CommonArgs, command: WebConsoleCommand) -> Result<ExitCode, CommandError> {
@@ -24,6 +35,7 @@ pub async fn run(common: &CommonArgs, command: WebConsoleCommand) -> Result<Exit
         | WebConsoleCommand::Refused(args) => &args.target,
         WebConsoleCommand::Proxy(args) => &args.target,
         WebConsoleCommand::Enable(args) => &args.query.target,
+        WebConsoleCommand::Ldap(args) => &args.query.target,
         WebConsoleCommand::Disable(target)
         | WebConsoleCommand::SignOut { target, .. }
         | WebConsoleCommand::Admit { target, .. } => target,
@@ -49,6 +61,12 @@ pub async fn run(common: &CommonArgs, command: WebConsoleCommand) -> Result<Exit
             agent.warn_of_unconfirmed_hosts().await;
         }
         WebConsoleCommand::Proxy(args) => set_proxy(&agent, args).await?,
+        WebConsoleCommand::Ldap(args) if args.off => {
+            client.remove_web_console_ldap(context).await.map_err(wrap)?;
+            print_notice("removed the directory");
+            agent.warn_of_unconfirmed_hosts().await;
+        }
+        WebConsoleCommand::Ldap(args) => set_ldap(&agent, &args).await?,
         WebConsoleCommand::Refused(args) => print_refused(&agent, args.output.json).await?,
         WebConsoleCommand::Admit { user, .. } => admit(&agent, &user).await?,
         WebConsoleCommand::Sessions(args) if args.output.json => {
@@ -115,6 +133,74 @@ async fn set_proxy(agent: &AgentClient, args: WebConsoleProxyArgs) -> Result<(),
     stored.map_err(|err| agent.wrap_error(err))?;
 
     print_status(agent, false).await
+}
+
+async fn set_ldap(agent: &AgentClient, args: &WebConsoleLdapArgs) -> Result<(), CommandError> {
+    let status = agent.client.web_console(&agent.context).await;
+    let stored = status.map_err(|err| agent.wrap_error(err))?.ldap;
+    let context = agent.editing("", stored.as_ref());
+    let settings = edit_ldap(args, stored)?;
+
+    let saved = agent.client.set_web_console_ldap(&context, &settings).await;
+    let saved = saved.map_err(|err| agent.wrap_error(err))?;
+    print_notice(&format!(
+        "signed in to {} as {}",
+        saved.servers.join(", "),
+        saved.user
+    ));
+    agent.warn_of_pending_revocations().await;
+    if args.query.output.json {
+        return print_json(&saved);
+    }
+
+    let mut table = Table::new(0, &[Align::Left; 2]);
+    table.row(["GROUP", "ROLE"]);
+    for (group, role) in saved.roles {
+        table.row([sanitize_line(&group), wire_name(role)]);
+    }
+    Ok(print(&table.to_string())?)
+}
+
+fn edit_ldap(args: &WebConsoleLdapArgs, stored: Option<LdapSettings>) -> Result<LdapSettings, CommandError> {
+    let (servers, user) = stored.clone().map(|stored| (stored.servers, stored.user)).unzip();
+    let servers = edit::required(edit::items(&args.servers), servers, "--servers", "the directory")?;
+    let user = edit::required(args.user.clone(), user, "--user", "the directory")?;
+
+    let mut quota = stored.as_ref().map_or(NEW_USER_QUOTA, |stored| stored.quota);
+    quota.instances = edit::optional(args.instances, quota.instances);
+    quota.memory_mib = edit::optional(args.memory, quota.memory_mib);
+
+    // From lowest to highest, so that a group which is given twice gets the higher role.
+    let LdapSettings {
+        mut roles,
+        ca_certificate,
+        ..
+    } = stored.unwrap_or_default();
+    for (role, given) in [
+        (UserRole::Viewer, &args.viewer_group),
+        (UserRole::Owner, &args.owner_group),
+        (UserRole::Operator, &args.operator_group),
+        (UserRole::Admin, &args.admin_group),
+    ] {
+        if let Some(groups) = edit::items(given) {
+            roles.retain(|_, mapped| *mapped != role);
+            roles.extend(groups.into_iter().map(|group| (group, role)));
+        }
+    }
+
+    let password = args
+        .password_file
+        .as_ref()
+        .map(|file| text_file::read(file, FILE_BYTES_MAX));
+    let password = password.transpose()?.unwrap_or_default();
+    Ok(LdapSettings {
+        servers,
+        user,
+        password: password.trim_end_matches(['\r', '\n']).to_owned(),
+        ca_certificate: edit::file_contents(args.ca_file.as_ref(), ca_certificate, FILE_BYTES_MAX)?,
+        roles,
+        quota,
+    })
 }
 
 async fn print_refused(agent: &AgentClient, is_json: bool) -> Result<(), CommandError> {
