@@ -190,6 +190,28 @@ it('declares a reverse proxy by its IP addresses, and removes it', async () => {
   await waitFor(() => expect(platform.webConsole.proxy).toBeUndefined());
 });
 
+it('sets a directory with groups for its roles, and removes it', async () => {
+  const { user, platform } = await openEnabledWebConsole();
+  await user.click(await screen.findByRole('button', { name: 'LDAP directory…' }));
+  const form = within(screen.getByRole('dialog'));
+  const fields = { 'LDAP servers': 'dc1，ldap://dc2', 'Service account': 'reader@corp.example', 'Its password': ' secret', Administrator: 'IT staff' };
+  for (const [label, text] of Object.entries(fields)) {
+    await user.click(form.getByLabelText(label));
+    await user.paste(text);
+  }
+  await user.click(form.getByRole('button', { name: 'Test and save' }));
+
+  expect(await screen.findByText('dc1 · ldap://dc2')).toBeVisible();
+  expect(platform.commands.find(({ name }) => name === 'set_web_console_ldap')).toMatchObject({
+    args: { request: { user: 'reader@corp.example', password: ' secret', roles: { 'IT staff': 'admin' } } },
+  });
+
+  await user.click(screen.getByRole('button', { name: 'LDAP directory…' }));
+  await user.click(await screen.findByRole('checkbox', { name: /accounts in a directory/ }));
+  await user.click(screen.getByRole('button', { name: 'Save settings' }));
+  await waitFor(() => expect(platform.webConsole.ldap).toBeUndefined());
+});
+
 it('warns of a certificate for another name before it is saved', async () => {
   const { user, platform } = await openEnabledWebConsole();
   platform.webConsole.certificateWarnings = [{ kind: 'wrong_name', domain: 'pool.example.com' }];

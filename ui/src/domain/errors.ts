@@ -119,6 +119,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'has_scripts',
   'image',
   'is_copy',
+  'ldap',
   'no_restore_point',
   'outdated_agent',
   'power.quorum',

@@ -1,9 +1,12 @@
 // Facts about the web console that several features need.
 
-import type { PoolHost } from '../api/generated/contract';
+import type { PoolHost, Quota } from '../api/generated/contract';
 
 /** ID of the web console's certificate. That of a service has the service's ID. */
 export const WEB_CONSOLE_CERTIFICATE = '00000000-0000-0000-0000-000000000000';
+
+/** Nobody approves the users that an identity provider or a directory brings, so they start with a limit. */
+export const NEW_USER_QUOTA: Quota = { instances: 2, memory_mib: 4096 };
 
 /** Returns the host to ask for what all hosts share: preferably one on the cluster network. */
 export function findRecordHost(hosts: ReadonlyMap<string, PoolHost>): PoolHost | undefined {

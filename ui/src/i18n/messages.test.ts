@@ -51,7 +51,7 @@ describe('message catalogues', () => {
     const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(
       ([key]) => !['palette.also.', 'backup_targets.', 'notify.'].some((prefix) => key.startsWith(prefix)),
     );
-    expect(displayed.filter(([, text]) => /(?<!文件|(?:file|SSH|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
+    expect(displayed.filter(([, text]) => /(?<!文件|(?:file|SSH|LDAP|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
   });
 
   it('leave only proper names and units untranslated', () => {

@@ -1,6 +1,6 @@
 // Signing a browser in to the web console or `millpond serve`, and out again.
 
-import type { Challenge, CommandError, SessionGrant, SignInOptions, SignInProof } from '../api/generated/contract';
+import type { Challenge, CommandError, SessionGrant, SignInOptions, SignInOutcome, SignInProof } from '../api/generated/contract';
 import { reloadWithoutWarning } from './leaveWarning';
 import { signWithPasskey } from './passkeys';
 import { toCommandRefused } from './platform';
@@ -33,6 +33,9 @@ const FAILURES = [
   'unreachable',
   'insecure',
   'wrong_password',
+  'wrong_code',
+  'ldap_refused',
+  'ldap_unavailable',
   'wrong_passkey',
   'no_passkey',
   'key_retired',
@@ -105,6 +108,22 @@ export function signInWithPassword(proof: { name: string; password: string; code
   return startSession({ ...proof, name: proof.name.normalize('NFKC'), code: proof.code.normalize('NFKC') });
 }
 
+/** What the first sign-in of a directory's user shows: a secret for their authenticator app, and then their recovery codes. */
+export type Enrollment = Exclude<SignInOutcome, SessionGrant>;
+
+export async function signInWithLdap(proof: Extract<SignInProof, { account: string }>): Promise<SignedOut | Enrollment | undefined> {
+  const outcome = await post<SignInOutcome>('login', { ...proof, account: proof.account.normalize('NFKC'), code: proof.code.normalize('NFKC') });
+  // The same answer stands for an account that is disabled or has no role.
+  if ('failure' in outcome) return outcome.failure === 'wrong_password' ? { failure: 'ldap_refused' } : outcome;
+  if ('token' in outcome) {
+    keepSession(outcome);
+    return undefined;
+  }
+
+  if ('grant' in outcome) keepSession(outcome.grant);
+  return outcome;
+}
+
 export async function signInWithPasskey(): Promise<SignedOut | undefined> {
   const challenge = await post<Challenge>('sign-in/passkey', {});
   if ('failure' in challenge) return challenge;
@@ -143,9 +162,13 @@ async function returnFromProvider(): Promise<SignedOut | undefined> {
 async function startSession(proof: SignInProof): Promise<SignedOut | undefined> {
   const grant = await post<SessionGrant>('login', proof);
   if ('failure' in grant) return grant;
+  keepSession(grant);
+  return undefined;
+}
+
+function keepSession(grant: SessionGrant): void {
   if (grant.scope === 'console' && isWebConsoleToken(grant.token)) localStorage.setItem(SESSION_KEY, grant.token);
   else sessionStorage.setItem(USER_SESSION_KEY, JSON.stringify(grant));
-  return undefined;
 }
 
 /** Opening a personal link in a tab that already shows Millpond changes only the fragment. */

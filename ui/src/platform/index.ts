@@ -7,9 +7,11 @@ export type { Restrictions } from '../domain/practiceRestrictions';
 export {
   loadSignInOptions,
   signInWithKey,
+  signInWithLdap,
   signInWithPasskey,
   signInWithPassword,
   signInWithProvider,
+  type Enrollment,
   type SignedOut,
   type SignInFailure,
 } from './browserSession';

@@ -15,6 +15,7 @@ import { Card, Item, Items } from '../../primitives/Page';
 import { Actions, Notice, Stack } from '../../primitives/Panel';
 import { readStored, writeStored } from '../../session/browserStorage';
 import { useRequest } from '../../session/useRequest';
+import { AuthenticatorDialog } from './AuthenticatorDialog';
 import { PasswordDialog } from './PasswordDialog';
 import { SessionItem } from './SessionItem';
 
@@ -58,10 +59,11 @@ export function AccountSettings({ client, invites = false, renderButton }: Accou
     if (overview) writeStored(DISMISSED_KEY, overview.current_session.id, 'sessionStorage');
     setOpen(false);
   };
+  const TotpDialog = overview?.current_session.origin.method === 'ldap' ? AuthenticatorDialog : PasswordDialog;
   return (
     <>
       {renderButton(() => reloadAfter(() => setOpen(true)))}
-      {totp && <PasswordDialog client={client} totp={totp} onClose={() => reloadAfter(() => setTotp(undefined))} />}
+      {totp && <TotpDialog client={client} totp={totp} onClose={() => reloadAfter(() => setTotp(undefined))} />}
       {isOpen && !totp && (
         <Dialog sheet title={i18n.t('account.title')} subtitle={overview?.current_session.user_name ?? ''} closeLabel={i18n.t('dialog.close')} onClose={close}>
           <Stack>
@@ -72,7 +74,7 @@ export function AccountSettings({ client, invites = false, renderButton }: Accou
                   overview={overview}
                   onChange={change}
                   onAddPasskey={() => reloadAfter(() => client.addPasskey(describeUserAgent(navigator.userAgent)))}
-                  onSetPassword={() => run(() => client.beginTotp().then(setTotp))}
+                  onBeginTotp={() => run(() => client.beginTotp().then(setTotp))}
                 />
                 <Card title={i18n.t('account.sessions')}>
                   <Items>
@@ -95,13 +97,26 @@ interface CredentialsProps {
   overview: Overview;
   onChange: (change: AccountChange) => void;
   onAddPasskey: () => void;
-  onSetPassword: () => void;
+  onBeginTotp: () => void;
 }
 
-function Credentials({ overview, onChange, onAddPasskey, onSetPassword }: CredentialsProps) {
+function Credentials({ overview, onChange, onAddPasskey, onBeginTotp }: CredentialsProps) {
   const i18n = useI18n();
   const { passkeys, recovery_codes: codes, origin } = overview;
   if (overview.current_session.origin.method === 'oidc') return <p>{i18n.t('error.not_allowed.managed_by_provider')}</p>;
+  if (overview.current_session.origin.method === 'ldap') {
+    return (
+      <>
+        <p>{i18n.t('account.ldap', { count: codes ?? 0 })}</p>
+        <Actions>
+          <Button icon="shield" onClick={onBeginTotp}>
+            {i18n.t('account.totp.replace')}
+          </Button>
+        </Actions>
+      </>
+    );
+  }
+
   const passkeyBlocker =
     origin === location.origin ? undefined : origin === null ? i18n.t('account.passkey.no_domain') : i18n.t('account.passkey.elsewhere', { origin });
   const removeButton = (name: string, change: AccountChange) => (
@@ -136,7 +151,7 @@ function Credentials({ overview, onChange, onAddPasskey, onSetPassword }: Creden
         <Button icon="key" disabledReason={passkeyBlocker} onClick={onAddPasskey}>
           {i18n.t('account.passkey.add')}
         </Button>
-        <Button icon="shield" onClick={onSetPassword}>
+        <Button icon="shield" onClick={onBeginTotp}>
           {i18n.t('account.password.set')}
         </Button>
       </Actions>

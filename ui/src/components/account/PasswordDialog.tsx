@@ -4,14 +4,12 @@ import type { TotpSetup } from '../../api/generated/contract';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import type { AccountClient } from '../../platform';
-import { Button } from '../../primitives/Button';
-import { CopyableCode } from '../../primitives/CopyableCode';
-import { Dialog } from '../../primitives/Dialog';
 import { Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Notice, Stack } from '../../primitives/Panel';
-import { QrCode } from '../../primitives/QrCode';
+import { Notice } from '../../primitives/Panel';
 import { useRequest } from '../../session/useRequest';
+import { AuthenticatorFields } from './AuthenticatorFields';
+import { RecoveryCodesDialog } from './RecoveryCodesDialog';
 
 /** Sets a password together with an authenticator app, then shows the recovery codes. */
 export function PasswordDialog({ client, totp, onClose }: { client: AccountClient; totp: TotpSetup; onClose: () => void }) {
@@ -21,19 +19,8 @@ export function PasswordDialog({ client, totp, onClose }: { client: AccountClien
   const [code, setCode] = useState('');
   const [recoveryCodes, setRecoveryCodes] = useState<string[]>();
   const { isBusy, error, run } = useRequest();
-  const copyLabels = [i18n.t('commands.copy'), i18n.t('commands.copied')] as const;
-  if (recoveryCodes) {
-    return (
-      <Dialog title={i18n.t('account.recovery')} subtitle={i18n.t('account.recovery.line')}>
-        <Stack>
-          <CopyableCode label={i18n.t('account.recovery')} text={recoveryCodes.join('\n')} copyLabels={copyLabels} />
-          <Button kind="primary" onClick={onClose}>
-            {i18n.t('account.recovery.saved')}
-          </Button>
-        </Stack>
-      </Dialog>
-    );
-  }
+  if (recoveryCodes) return <RecoveryCodesDialog codes={recoveryCodes} onSaved={onClose} />;
+
   const mismatch = password === repeated ? undefined : i18n.t('account.password.mismatch');
   return (
     <FormDialog
@@ -67,10 +54,7 @@ export function PasswordDialog({ client, totp, onClose }: { client: AccountClien
         value={repeated}
         onValue={setRepeated}
       />
-      <p>{i18n.t('account.totp.line')}</p>
-      <QrCode label={i18n.t('account.totp.qr')} symbol={totp.qr} />
-      <CopyableCode label={i18n.t('account.totp.secret')} text={totp.secret} copyLabels={copyLabels} />
-      <Field required inputMode="numeric" autoComplete="one-time-code" label={i18n.t('sign_in.code')} value={code} onValue={setCode} />
+      <AuthenticatorFields totp={totp} code={code} onCode={setCode} />
     </FormDialog>
   );
 }

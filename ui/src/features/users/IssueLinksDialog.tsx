@@ -41,6 +41,7 @@ export function IssueLinksDialog({ users }: { users: readonly User[] }) {
     >
       <p>{i18n.t('users.link.line', { count })}</p>
       <p>{i18n.t('users.link.credentials', { count })}</p>
+      <p>{i18n.t('users.link.ldap')}</p>
     </FormDialog>
   );
 }

@@ -9,7 +9,7 @@ import { useQuery } from '../../session/useQuery';
 
 const REFRESH_INTERVAL_MS = 5000;
 
-/** Lists the removed users of single sign-on who have tried to come back, and admits them again. */
+/** Lists the removed users of single sign-on or the directory who have tried to come back, and admits them again. */
 export function RefusedIdentities({ host }: { host: string }) {
   const { platform, toasts } = useSession();
   const i18n = useI18n();

@@ -16,6 +16,7 @@ import { Actions, Disclosure, Fact, Facts, Notice, Stack } from '../../primitive
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useQuery } from '../../session/useQuery';
+import { LdapDialog } from './LdapDialog';
 import { RefusedIdentities } from './RefusedIdentities';
 import { ReverseProxyDialog } from './ReverseProxyDialog';
 import { WebConsoleDialog } from './WebConsoleDialog';
@@ -28,7 +29,7 @@ export function WebConsoleCard() {
   const i18n = useI18n();
   const host = pool((state) => findRecordHost(state.pool.hosts)?.id);
   const { data: status, error, reload } = useQuery('get_web_console', host === undefined ? undefined : { host }, REFRESH_INTERVAL_MS);
-  const [dialog, setDialog] = useState<'settings' | 'proxy'>();
+  const [dialog, setDialog] = useState<'settings' | 'ldap' | 'proxy'>();
   if (host === undefined) return null;
   const settings = status?.settings;
   const close = () => setDialog(undefined);
@@ -52,6 +53,9 @@ export function WebConsoleCard() {
               >
                 {i18n.t('services.certificate')}
               </Button>
+              <Button small onClick={() => setDialog('ldap')}>
+                {i18n.t('web_console.ldap')}
+              </Button>
               {settings.domain && (
                 <Button small onClick={() => setDialog('proxy')}>
                   {i18n.t('web_console.proxy')}
@@ -68,6 +72,7 @@ export function WebConsoleCard() {
         </Actions>
       </Stack>
       {dialog === 'settings' && <WebConsoleDialog host={host} current={settings ?? undefined} proxy={status?.proxy} onSaved={reload} onClose={close} />}
+      {dialog === 'ldap' && <LdapDialog host={host} current={status?.ldap} onSaved={reload} onClose={close} />}
       {dialog === 'proxy' && settings?.domain && (
         <ReverseProxyDialog host={host} domain={settings.domain} current={status?.proxy} onSaved={reload} onClose={close} />
       )}
@@ -96,6 +101,7 @@ function Details({ host, status, settings }: { host: string; status: WebConsoleS
         <Fact name={i18n.t('web_console.certificate')} note={status.fingerprint ?? undefined}>
           {certificate ? <CertificateState certificate={certificate} /> : i18n.t('web_console.self_signed')}
         </Fact>
+        {status.ldap && <Fact name={i18n.t('web_console.ldap.title')}>{status.ldap.servers.join(' · ')}</Fact>}
       </Facts>
       {sessions.length === 0 ? (
         <Link to={{ page: 'users' }}>{i18n.t('web_console.first_user')}</Link>
@@ -108,7 +114,7 @@ function Details({ host, status, settings }: { host: string; status: WebConsoleS
           </Items>
         </Disclosure>
       )}
-      {settings.oidc && <RefusedIdentities host={host} />}
+      {(settings.oidc ?? status.ldap) && <RefusedIdentities host={host} />}
     </>
   );
 }

@@ -1,20 +1,19 @@
 import { useState } from 'react';
 
-import type { OidcSettings, UserRole, WebConsoleProxy, WebConsoleSettings } from '../../api/generated/contract';
+import type { OidcSettings, WebConsoleProxy, WebConsoleSettings } from '../../api/generated/contract';
 import { EditDialog } from '../../components/EditDialog';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
+import { NEW_USER_QUOTA } from '../../domain/webConsole';
 import { useI18n } from '../../i18n/useI18n';
 import { Checkbox, Field, TextArea } from '../../primitives/Field';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useRequest } from '../../session/useRequest';
+import { RoleGroupFields } from './RoleGroupFields';
 
 const DEFAULTS: WebConsoleSettings = { hosts: [], port: 4170, domain: null, session_hours: 12, ssh_keys: [], oidc: null };
-/** Nobody approves the users that a provider brings, so they start with a limit. */
-const NEW_PROVIDER: OidcSettings = { issuer: '', client_id: '', client_secret: '', groups_claim: null, roles: {}, quota: { instances: 2, memory_mib: 4096 } };
-/** From lowest to highest. */
-const ROLES = ['viewer', 'owner', 'operator', 'admin'] as const satisfies readonly UserRole[];
+const NEW_PROVIDER: OidcSettings = { issuer: '', client_id: '', client_secret: '', groups_claim: null, roles: {}, quota: NEW_USER_QUOTA };
 
 interface WebConsoleDialogProps {
   host: string;
@@ -123,23 +122,6 @@ export function WebConsoleDialog({ host, current, proxy, onSaved, onClose }: Web
 
 function ProviderFields({ provider, hasSecret, onChange }: { provider: OidcSettings; hasSecret: boolean; onChange: (provider: OidcSettings) => void }) {
   const i18n = useI18n();
-  // Semicolons separate the groups, because an LDAP name has commas and spaces.
-  const [groups, setGroups] = useState(
-    () =>
-      new Map(
-        ROLES.map((role) => [
-          role,
-          Object.keys(provider.roles)
-            .filter((group) => provider.roles[group] === role)
-            .join('; '),
-        ]),
-      ),
-  );
-  const changeGroups = (next: typeof groups) => {
-    setGroups(next);
-    const pairs = [...next].flatMap(([role, text]) => text.split(/[;；]/).map((group) => [group.trim(), role] as const));
-    onChange({ ...provider, roles: Object.fromEntries(pairs.filter(([group]) => group !== '')) });
-  };
   const bind = (key: 'issuer' | 'client_id' | 'client_secret') => ({
     label: i18n.t(`web_console.oidc.${key}`),
     value: provider[key],
@@ -157,15 +139,7 @@ function ProviderFields({ provider, hasSecret, onChange }: { provider: OidcSetti
         onValue={(text) => onChange({ ...provider, groups_claim: text.trim() || null })}
       />
       <p>{i18n.t('web_console.oidc.roles')}</p>
-      {[...groups].toReversed().map(([role, text]) => (
-        <Field
-          key={role}
-          label={i18n.t(`users.role.${role}`)}
-          hint={i18n.t(`users.role.${role}.hint`)}
-          value={text}
-          onValue={(next) => changeGroups(new Map(groups).set(role, next))}
-        />
-      ))}
+      <RoleGroupFields roles={provider.roles} onChange={(roles) => onChange({ ...provider, roles })} />
     </>
   );
 }

@@ -70,6 +70,7 @@ export const users = {
     'Links are not stored, so the current ones cannot be printed again. New links replace them: all slips that you have handed out stop working, and everyone is signed out.',
   'users.link.credentials_one': 'The user’s password and passkeys for the web console stop working too. They can set new ones after opening the new link.',
   'users.link.credentials_other': 'Their passwords and passkeys for the web console stop working too. They can set new ones after opening the new links.',
+  'users.link.ldap': 'A user of an LDAP directory gets no link, and sets up their authenticator app again at their next sign-in.',
   'users.link.submit_one': 'Issue new link',
   'users.link.submit_other': 'Issue new links',
   'users.remove.open': 'Remove user…',

@@ -70,6 +70,7 @@ export const users: InWords<typeof english> = {
   'users.link.line_other': '链接不会被保存，因此无法再次显示或打印。新链接将取代现有链接：已发出的凭条随即失效，用户将退出登录。',
   'users.link.credentials_one': '用户在 Web 控制台的密码和通行密钥也将失效，打开新链接后可重新设置。',
   'users.link.credentials_other': '用户在 Web 控制台的密码和通行密钥也将失效，打开新链接后可重新设置。',
+  'users.link.ldap': 'LDAP 目录中的用户不会获得链接，而是在下次登录时重新设置身份验证器应用。',
   'users.link.submit_one': '生成新链接',
   'users.link.submit_other': '生成新链接',
   'users.remove.open': '移除用户…',

@@ -691,6 +691,11 @@ export class ScriptedPlatform implements Platform {
       case 'remove_web_console_proxy':
         this.webConsole.proxy = undefined;
         return null;
+      case 'set_web_console_ldap':
+        return (this.webConsole.ldap = { ...command.args.request, password: '' });
+      case 'remove_web_console_ldap':
+        this.webConsole.ldap = undefined;
+        return null;
       case 'list_refused_identities':
         return this.webConsole.refused;
       case 'admit_identity':

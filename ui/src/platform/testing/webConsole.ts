@@ -3,6 +3,7 @@
 import type {
   CertificateStatus,
   CertificateWarning,
+  LdapSettings,
   RefusedIdentity,
   SetCertificate,
   WebConsoleProxy,
@@ -14,15 +15,16 @@ import type { AccountClient } from '../platform';
 export class ScriptedWebConsole {
   settings: WebConsoleSettings | null = null;
   proxy: WebConsoleProxy | undefined;
+  ldap: LdapSettings | undefined;
   refused: RefusedIdentity[] = [];
   /** What the preview of any certificate finds. */
   certificateWarnings: CertificateWarning[] = [];
   readonly certificates = new Map<string, CertificateStatus>();
 
   status(): WebConsoleStatus {
-    const { settings } = this;
+    const { settings, proxy, ldap } = this;
     const urls = settings ? [`https://${settings.domain ?? '192.168.1.10'}:${String(settings.port)}`] : [];
-    return { settings, urls, fingerprint: null, is_running: settings !== null, problem: null, ...(this.proxy && { proxy: this.proxy }) };
+    return { settings, urls, fingerprint: null, is_running: settings !== null, problem: null, ...(proxy && { proxy }), ...(ldap && { ldap }) };
   }
 
   setCertificate(id: string, { acme }: SetCertificate): null {
@@ -45,7 +47,15 @@ export function createScriptedAccount(user: { id: string; name: string }): Accou
 
   return {
     overview: () =>
-      Promise.resolve({ passkeys: [], recovery_codes: null, current_session: session, other_sessions: [], origin: null, has_identity_provider: true }),
+      Promise.resolve({
+        passkeys: [],
+        recovery_codes: null,
+        current_session: session,
+        other_sessions: [],
+        origin: null,
+        has_identity_provider: true,
+        has_ldap: false,
+      }),
     change: refuse,
     addPasskey: refuse,
     beginTotp: refuse,
