@@ -50,6 +50,7 @@ mod idle_pool;
 mod image_origin;
 mod ingress;
 mod lab;
+mod ldap;
 mod ledger;
 mod limits;
 mod migration;

@@ -114,6 +114,9 @@ missing_system_tests() {
   has qemu-ga || echo qemu-guest-agent
   # A mail server for notifications.
   exists /usr/lib/python3/dist-packages/aiosmtpd || echo python3-aiosmtpd
+  # A directory for the web console's sign-in.
+  has slapd || echo slapd
+  has ldapmodify || echo ldap-utils
   # The database that a guest runs while its host fails.
   has sqlite3 || echo sqlite3
   # A registry for container images, and the tools whose results those of the agent must equal.
@@ -152,6 +155,11 @@ missing_long_tests() {
   has wrk || echo wrk
   # Makes Chromium trust a certificate authority.
   has certutil || echo libnss3-tools
+  # Samba as a domain controller. Later releases have split it off.
+  has samba || echo 'samba-ad-dc|samba'
+  [ -d /usr/share/samba/setup ] || echo samba-ad-provision
+  exists '/usr/lib*/*/samba/ldb/samba_dsdb.so' || echo samba-dsdb-modules
+  exists '/usr/lib*/*/samba/vfs/acl_xattr.so' || echo samba-vfs-modules
   # Reverse proxies for the web console.
   has nginx || echo nginx
   has caddy || echo caddy
