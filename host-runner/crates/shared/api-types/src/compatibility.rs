@@ -14,6 +14,10 @@ pub struct InstancePart {
 impl InstancePart {
     /// Port forwards that admit the Internet.
     pub const PUBLIC_PORTS: Self = Self::new("public ports", ApiRevision::V0_5);
+    /// A NIC on a named network. Without the name, it would be on the LAN of the default route.
+    pub const LAN_NETWORK: Self = Self::new("LAN network", ApiRevision::V0_5);
+    /// A NIC's fixed address.
+    pub const FIXED_ADDRESS: Self = Self::new("fixed address", ApiRevision::V0_5);
 
     /// Describes a part.
     pub const fn new(label: &'static str, since: ApiRevision) -> Self {
@@ -25,8 +29,15 @@ impl InstancePart {
 pub fn parts_of_spec(spec: &InstanceSpec) -> Vec<InstancePart> {
     let mut ports = spec.ports.iter().chain(spec.udp_ports());
     let has_public_port = ports.any(|port| port.public);
+    let has_named_network = spec.lan_network_names().next().is_some();
+    let has_fixed_address = spec.lans().any(|lan| lan.fixed_address.is_some());
 
-    Vec::from_iter(has_public_port.then_some(InstancePart::PUBLIC_PORTS))
+    let parts = [
+        has_public_port.then_some(InstancePart::PUBLIC_PORTS),
+        has_named_network.then_some(InstancePart::LAN_NETWORK),
+        has_fixed_address.then_some(InstancePart::FIXED_ADDRESS),
+    ];
+    parts.into_iter().flatten().collect()
 }
 
 /// A host's agent would drop part of an instance.
@@ -99,6 +110,22 @@ mod tests {
         assert_eq!(
             check(ApiRevision::V0_4).unwrap_err().to_string(),
             "the agent on atlas is too old for db, and would drop its public ports; upgrade the agent on atlas"
+        );
+    }
+
+    #[test]
+    fn only_names_and_fixed_addresses_of_lans_are_new() {
+        let parts = |lan: Value| {
+            let spec = json!({"name": "db", "image": "a", "networks": [{"lan": lan}]});
+            parts_of_spec(&parse(&spec))
+        };
+        let fixed = json!({"address": "192.0.2.7", "prefix_len": 24});
+
+        assert!(parts(json!({"vlan": 20})).is_empty());
+        assert_eq!(parts(json!({"network": "dmz"})), [InstancePart::LAN_NETWORK]);
+        assert_eq!(
+            parts(json!({"fixed_address": fixed})),
+            [InstancePart::FIXED_ADDRESS]
         );
     }
 }

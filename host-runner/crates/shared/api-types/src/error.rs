@@ -117,6 +117,13 @@ pub enum ErrorCode {
     StorageUnfit,
     /// The storage pool still holds instance disks. Details: `storage`, `instances` (names).
     StorageInUse,
+    /// The host lacks a LAN network that the instance is on. Details: `network`, `machine` (name).
+    LanNetworkMissing,
+    /// Instances are on the LAN network. Details: `network`, `instances` (names).
+    LanNetworkInUse,
+    /// A host, the virtual IP or another instance has the fixed address. Details: `address`, and `name` of the host or
+    /// instance, or else `why` (`virtual_ip`).
+    AddressTaken,
     /// A request to a Ceph cluster failed. Details, when attaching it: `why`, `remedy`.
     CephFailed,
     /// A network share cannot be mounted or unmounted. Details: `source`, `why`, `remedy`.
@@ -218,6 +225,9 @@ impl ErrorCode {
             | Self::StorageLost
             | Self::RestoreIncomplete
             | Self::StorageInUse
+            | Self::LanNetworkMissing
+            | Self::LanNetworkInUse
+            | Self::AddressTaken
             | Self::CephFailed
             | Self::MountFailed
             | Self::DiskMoveFailed

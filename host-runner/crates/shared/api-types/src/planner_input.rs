@@ -259,6 +259,9 @@ fn provided_features(host: &HostInfo, usage: Option<&HostUsage>) -> Vec<HostFeat
 
 fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let mut features = hardware::required_features(spec);
+    features.extend(spec.lan_network_names().map(|name| HostFeature::LanNetwork {
+        name: name.to_owned(),
+    }));
     features.extend(spec.is_container().then_some(HostFeature::Containers));
 
     let needed = parts_of_spec(spec).into_iter().map(|part| part.since).max();
@@ -443,6 +446,18 @@ mod tests {
         let needs = needs_of(&spec, &BTreeMap::new());
         assert_eq!(needs.features, [SecureBoot, Tpm]);
         assert_eq!(needs.image, None);
+    }
+
+    #[test]
+    fn named_network_is_required_as_the_feature_that_its_hosts_provide() {
+        let mut spec = spec_pinned_to(None);
+        spec.networks = serde_json::from_str(r#"[{}, {"lan": {"network": "dmz"}}]"#).unwrap();
+        let support =
+            serde_json::from_str(r#"{"lan_networks": [{"name": "dmz", "interface": "eno2"}]}"#).unwrap();
+        let dmz = HostFeature::LanNetwork { name: "dmz".into() };
+
+        assert!(needs_of(&spec, &BTreeMap::new()).features.contains(&dmz));
+        assert_eq!(hardware::provided_features(&support), [dmz]);
     }
 
     #[test]

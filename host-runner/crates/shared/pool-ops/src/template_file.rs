@@ -96,9 +96,7 @@ pub fn parse(bytes: Vec<u8>) -> io::Result<TemplateFile> {
     }
     let mut spec = file.spec;
     spec.name.clear();
-    if let Some(hardware) = &mut spec.hardware {
-        hardware.clear_identity();
-    }
+    spec.clear_identity();
     spec.first_boot = spec.first_boot.map(|cloud_init| CloudInitSettings {
         user: String::new(),
         ssh_keys: Vec::new(),

@@ -10,8 +10,9 @@ use crate::{
     DiskLimit, DiskSpec, DomainSettings, EnableMetricsListener, Firewall, FirewallDirection, Hardware,
     HardwareConfig, InstanceSpec, MailServer, Mib, NetworkLimit, NotificationTarget, OffsiteCopy, Overcommit,
     PowerSchedule, ProxySettings, PublishedName, Registry, ReplicationRequest, Schedule, ServiceScale,
-    ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetMemoryLimit, SetPoolNotificationTarget,
-    SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec, WebConsoleProxy, WebConsoleSettings,
+    ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetLanNetwork, SetMemoryLimit,
+    SetPoolNotificationTarget, SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec,
+    WebConsoleProxy, WebConsoleSettings,
 };
 
 impl Editable for AppDefinition {}
@@ -65,6 +66,10 @@ impl Editable for SetBackupJob {
 impl Editable for SetCertificate {
     const ALTERNATIVES: &[[&str; 2]] = &[["/acme", "/pem"]];
     const NOT_MERGED: &[&str] = &["/pem"];
+}
+
+impl Editable for SetLanNetwork {
+    const NOT_MERGED: &[&str] = &["/force"];
 }
 
 impl Editable for SetPoolNotificationTarget {

@@ -54,15 +54,17 @@ impl Sampler {
         let kind = schema["type"].get(0).unwrap_or(&schema["type"]);
         match (kind.as_str().unwrap(), name) {
             ("array", _) => json!([self.sample(name, &schema["items"], None)]),
+            ("object", "hosts") => json!({uuid::Uuid::max().to_string(): "7"}),
             ("object", _) => json!({"1": self.sample(name, &schema["additionalProperties"], None)}),
             ("boolean", _) => json!(true),
             ("integer", "index") => json!(0),
             ("integer" | "number", _) => json!(7),
             ("string", _) if schema["format"] == "uuid" => json!(uuid::Uuid::max()),
             ("string", _) if schema["format"] == "date-time" => json!("2030-01-01T00:00:00Z"),
+            ("string", _) if schema["format"] == "ipv4" => json!("192.0.2.1"),
             ("string", "image") => json!("nginx:1.27"),
             ("string", "address") => json!("192.0.2.1:80"),
-            ("string", "addresses") => json!("192.0.2.1"),
+            ("string", "addresses" | "dns") => json!("192.0.2.1"),
             _ => json!("7"),
         }
     }
@@ -173,6 +175,7 @@ fn every_member_stays_if_omitted_and_is_removed_by_null_and_by_the_client() {
         violations::<SetBackupJob>(),
         violations::<SetCertificate>(),
         violations::<SetFirewall>(),
+        violations::<SetLanNetwork>(),
         violations::<SetMemoryLimit>(),
         violations::<SetPoolNotificationTarget>(),
         violations::<SetRemoteTarget>(),

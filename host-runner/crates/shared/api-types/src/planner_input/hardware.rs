@@ -15,11 +15,18 @@ pub(super) fn provided_features(support: &HardwareSupport) -> Vec<HostFeature> {
     let folders = (support.shared_folders.iter()).map(|folder| HostFeature::SharedFolder {
         name: folder.name.clone(),
     });
+    let lans = support
+        .lan_networks
+        .iter()
+        .map(|network| HostFeature::LanNetwork {
+            name: network.name.clone(),
+        });
     let firmware = support.firmware.iter().copied().filter_map(firmware_feature);
     firmware
         .chain(support.tpm.then_some(HostFeature::Tpm))
         .chain(cpu_models)
         .chain(folders)
+        .chain(lans)
         .collect()
 }
 

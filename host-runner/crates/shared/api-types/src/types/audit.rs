@@ -166,6 +166,10 @@ pub enum AuditAction {
     StorageKeyReplace,
     /// Set or remove the pool's proxy.
     ProxyChange,
+    /// Add or change a LAN network.
+    LanNetworkSet,
+    /// Remove a LAN network.
+    LanNetworkRemove,
     /// Erase physical disks for a storage pool.
     DiskErase,
     /// Start or end the evacuation of a storage pool.

@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{
-    Bounds, DeviceRequest, Hotplug, InstanceSpec, MemoryLoan, Mib, NetworkSpec, SharedFolderMount,
-    WindowsSetup,
+    Bounds, DeviceRequest, FixedAddress, HostLanNetwork, Hotplug, InstanceSpec, MemoryLoan, Mib, NetworkSpec,
+    SharedFolderMount, WindowsSetup,
 };
 
 /// Virtual hardware of an instance. Every field is optional: by default the image and the host decide. An
@@ -172,15 +172,6 @@ impl Hardware {
         for mac in self.nics.iter_mut().filter_map(|nic| nic.mac.as_mut()) {
             mac.make_ascii_lowercase();
         }
-    }
-
-    /// Removes the MAC addresses and the SMBIOS UUID, which a copy of the instance must not share with it.
-    pub fn clear_identity(&mut self) {
-        self.smbios_uuid = None;
-        for nic in &mut self.nics {
-            nic.mac = None;
-        }
-        self.normalize();
     }
 
     /// Returns the settings of the disk at `index`.
@@ -424,12 +415,16 @@ pub enum NicModel {
 pub enum NicAttachment<'a> {
     /// The pool network. Only the first NIC can be on it.
     Pool,
-    /// The host's LAN.
+    /// A LAN of the host.
     Lan {
+        /// Its name, or `None` for that of the default route.
+        network: Option<&'a str>,
         /// VLAN of the untagged frames.
         vlan: Option<u16>,
         /// VLANs of the tagged frames.
         trunk: &'a [u16],
+        /// The address that the host gives the guest.
+        fixed_address: Option<&'a FixedAddress>,
     },
     /// The isolated network with this name.
     Isolated(&'a str),
@@ -468,6 +463,14 @@ pub struct HardwareSupport {
     pub devices: Vec<super::HostDevice>,
     /// Folders that guests may mount.
     pub shared_folders: Vec<super::SharedFolder>,
+    /// The NICs, bonds and bridges that can lead to a LAN network.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<String>>", optional)]
+    pub lan_interfaces: Vec<String>,
+    /// The pool's LAN networks whose interface the host has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<HostLanNetwork>>", optional)]
+    pub lan_networks: Vec<HostLanNetwork>,
 }
 
 impl HardwareSupport {
@@ -573,10 +576,12 @@ impl InstanceSpec {
     pub fn nic_attachments(&self) -> impl Iterator<Item = NicAttachment<'_>> {
         self.networks.iter().enumerate().map(|(index, network)| {
             let nic = self.hardware().nics.get(index);
-            match (network.lan, nic.and_then(|nic| nic.isolated_network.as_deref())) {
+            match (&network.lan, nic.and_then(|nic| nic.isolated_network.as_deref())) {
                 (Some(lan), _) => NicAttachment::Lan {
+                    network: lan.network.as_deref(),
                     vlan: lan.vlan,
                     trunk: nic.map_or(&[], |nic| &nic.trunk),
+                    fixed_address: lan.fixed_address.as_ref(),
                 },
                 (None, Some(name)) => NicAttachment::Isolated(name),
                 (None, None) => NicAttachment::Pool,

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::forward_compat::value_or_unknown;
 use super::{
     Architecture, ContainerSettings, ContainerStatus, DiskSnapshot, FailoverRecord, Firewall, Hardware,
-    HardwareConfig, HypervisorKind, InstanceMigration, InstanceReplication, Mib, Placement,
+    HardwareConfig, HypervisorKind, InstanceMigration, InstanceReplication, LanNetwork, Mib, Placement,
     SnapshotScheduleStatus, Timestamp,
 };
 use crate::ErrorCode;
@@ -139,27 +139,18 @@ impl DiskSpec {
 }
 
 /// A network interface (NIC) of an instance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, ToSchema, TS)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize, ToSchema, TS)]
 pub struct NetworkSpec {
     /// Rate limits. Unlimited by default. Only microVMs enforce them, so they are rejected with QEMU and on
     /// hosts that cannot run microVMs.
     #[serde(default, skip_serializing_if = "NetworkLimit::is_none")]
     #[ts(as = "Option<NetworkLimit>", optional)]
     pub limit: NetworkLimit,
-    /// Attaches the NIC to the host's LAN, which assigns its address. A NIC without it is on the isolated
+    /// Attaches the NIC to a LAN of the host. A NIC without it is on the isolated
     /// network that `hardware.nics` names, or else on the pool network, which only the first NIC can be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub lan: Option<LanNetwork>,
-}
-
-/// The local network that a host is attached to, such as an office or home LAN.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, ToSchema, TS)]
-pub struct LanNetwork {
-    /// VLAN ID, 1 to 4094. Defaults to the host's own network.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[ts(optional)]
-    pub vlan: Option<u16>,
 }
 
 /// Desired configuration of an instance.
@@ -427,6 +418,21 @@ impl InstanceSpec {
             tags: None,
             description: None,
             container: None,
+        }
+    }
+
+    /// Removes what a copy of the instance must not share with it: fixed addresses, MAC addresses and the SMBIOS UUID.
+    pub fn clear_identity(&mut self) {
+        for lan in self.networks.iter_mut().filter_map(|nic| nic.lan.as_mut()) {
+            lan.fixed_address = None;
+        }
+
+        if let Some(hardware) = &mut self.hardware {
+            hardware.smbios_uuid = None;
+            for nic in &mut hardware.nics {
+                nic.mac = None;
+            }
+            hardware.normalize();
         }
     }
 

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::incident::NamedHost;
 use super::restore_point::RestorePoint;
-use super::{Architecture, Instance, InstanceSpec, Mib, RunState, Timestamp};
+use super::{Architecture, Instance, InstanceSpec, LanNetwork, Mib, RunState, Timestamp};
 
 /// What has become of an instance. Of two simultaneous changes the greater wins, so a tie never deletes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
@@ -47,6 +47,11 @@ pub struct RegisteredInstance {
     pub created_at: Timestamp,
     /// When it was deleted, if it was and the time is known.
     pub deleted_at: Option<Timestamp>,
+    /// Its named LAN networks and fixed addresses, which stay in use while its host does not respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<LanNetwork>>", optional)]
+    #[schema(required = false)]
+    pub lans: Vec<LanNetwork>,
 }
 
 impl RegisteredInstance {

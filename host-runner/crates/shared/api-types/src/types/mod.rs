@@ -41,6 +41,7 @@ mod instance_edit;
 mod instance_register;
 mod lab;
 mod lan;
+mod lan_network;
 mod log;
 mod membership;
 mod metrics;
@@ -186,9 +187,9 @@ pub use ingress::{
 pub use instance::{
     Autostart, BootProgress, CloudInitSettings, ConsoleLogin, CreateInstance, DESCRIPTION_CHARS_MAX,
     DeletedInstance, DiskLimit, DiskSpec, Failure, FirstBootProgress, GUEST_STATUS_CHARS_MAX,
-    HypervisorChoice, HypervisorRequest, Instance, InstanceSpec, InstanceUsage, LanNetwork, NOTE_CHARS_MAX,
-    NetworkLimit, NetworkSpec, PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState,
-    StopInstance, StopMode, TAG_CHARS_MAX, TAGS_MAX,
+    HypervisorChoice, HypervisorRequest, Instance, InstanceSpec, InstanceUsage, NOTE_CHARS_MAX, NetworkLimit,
+    NetworkSpec, PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState, StopInstance,
+    StopMode, TAG_CHARS_MAX, TAGS_MAX,
 };
 pub use instance_register::{LostInstance, Presence, RegisteredInstance, SurvivingReplica};
 pub use lab::{
@@ -198,6 +199,10 @@ pub use lab::{
     SkippedStudent, StudentLab, WithdrawLab,
 };
 pub use lan::Lan;
+pub use lan_network::{
+    DEFAULT_LAN, FixedAddress, HostLanNetwork, LAN_NETWORK_RECORDS, LanNetwork, LanNetworkMissing,
+    LanNetworkSettings, NamedLanNetwork, SetLanNetwork,
+};
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use membership::{EnterPool, NewMember, RemoveMemberQuery};
 pub use metrics::{

@@ -892,6 +892,29 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The host has no settings for the registry";
         }
 
+        /// Lists the pool's named LAN networks.
+        LIST_LAN_NETWORKS: GET "/v1/lan-networks" () -> [NamedLanNetwork] {
+            client: lan_networks "list the LAN networks" desktop;
+            responses: 200;
+        }
+
+        /// Adds or changes a named LAN network.
+        ///
+        /// An instance on it runs only on the hosts that have its interface.
+        SET_LAN_NETWORK: PUT "/v1/lan-networks/{name}" (name: &str = "Network name") body(&SetLanNetwork) -> () {
+            client: set_lan_network "save a LAN network" desktop;
+            with: edit(), audit(AuditAction::LanNetworkSet), timeout(SURVEY_TIMEOUT);
+            responses: 204 "The network is stored", 400 "Malformed request, or a host has no such interface",
+                404 "A host is not in the pool", 409 "Instances are on the network", 422 "A value is out of range";
+        }
+
+        /// Removes a named LAN network. Idempotent.
+        REMOVE_LAN_NETWORK: DELETE "/v1/lan-networks/{name}" (name: &str = "Network name") -> () {
+            client: remove_lan_network "remove a LAN network" desktop;
+            with: audit(AuditAction::LanNetworkRemove), timeout(SURVEY_TIMEOUT);
+            responses: 204 "The pool has no such network", 409 "Instances are on the network";
+        }
+
         /// Returns the pool's proxy for images, without its password.
         GET_PROXY: GET "/v1/proxy" () -> (Option<ProxySettings>) {
             client: proxy "get the proxy" desktop;

@@ -39,6 +39,11 @@ pub enum HostFeature {
         /// Name of the folder.
         name: String,
     },
+    /// An interface on one of the pool's named LAN networks.
+    LanNetwork {
+        /// Name of the network.
+        name: String,
+    },
     /// The architecture of the CPU. A host that lists none is x86-64.
     Architecture {
         /// The architecture.
@@ -79,6 +84,9 @@ impl HostFeature {
             Self::Architecture { .. } => "which the host does not have",
             Self::CpuModel { .. } => "which the host does not support",
             Self::SharedFolder { .. } => "which the host lacks: add it with `millpondctl folder add`",
+            Self::LanNetwork { .. } => {
+                "which the host lacks: choose its interface with `millpondctl network set`"
+            }
         }
     }
 }
@@ -99,6 +107,7 @@ impl fmt::Display for HostFeature {
             Self::Architecture { name } => write!(f, "an {name} CPU"),
             Self::CpuModel { name } => write!(f, "CPU model {name}"),
             Self::SharedFolder { name } => write!(f, "shared folder {name}"),
+            Self::LanNetwork { name } => write!(f, "LAN network {name}"),
         }
     }
 }

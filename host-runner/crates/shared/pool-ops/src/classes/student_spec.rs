@@ -93,8 +93,8 @@ pub fn derive(class: &ClassSettings, time_zone: Option<String>) -> (InstanceSpec
         hardware
             .boot_order
             .retain(|device| device.kind != BootDeviceKind::Nic || device.index == 0);
-        hardware.clear_identity();
     }
+    spec.clear_identity();
     (spec, withheld)
 }
 

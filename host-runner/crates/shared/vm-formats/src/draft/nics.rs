@@ -214,7 +214,10 @@ fn attach(nic: &Nic, earlier: &[Nic], settings: &mut NicHardware, notes: &mut No
                 notes.changed(ImportTopic::Network, &nic.subject, &message);
             }
             settings.trunk = trunk_ids.unwrap_or_default();
-            return Some(LanNetwork { vlan: vlan_id });
+            return Some(LanNetwork {
+                vlan: vlan_id,
+                ..LanNetwork::default()
+            });
         }
         Network::Nat(name) if earlier.is_empty() => format!(
             "The network {} exists only on the source, so the NIC joins the pool network and gets a new address by \

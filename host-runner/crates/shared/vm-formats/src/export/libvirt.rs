@@ -219,14 +219,14 @@ fn write_nic(xml: &mut XmlWriter, spec: &InstanceSpec, index: usize, attachment:
     let (kind, source) = match attachment {
         NicAttachment::Pool => ("network", "default"),
         NicAttachment::Isolated(name) => ("network", name),
-        NicAttachment::Lan { .. } => ("bridge", "br0"),
+        NicAttachment::Lan { network, .. } => ("bridge", network.unwrap_or("br0")),
     };
     xml.parent("interface", &[("type", kind)], |xml| {
         if let Some(mac) = &nic.mac {
             xml.empty("mac", &[("address", mac)]);
         }
         xml.empty("source", &[(kind, source)]);
-        if let NicAttachment::Lan { vlan, trunk } = attachment {
+        if let NicAttachment::Lan { vlan, trunk, .. } = attachment {
             write_vlans(xml, vlan, trunk);
         }
         let model = match nic_model(spec, index) {

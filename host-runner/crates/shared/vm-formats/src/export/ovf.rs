@@ -107,6 +107,9 @@ pub(super) fn nic_subtype(model: NicModel) -> Option<&'static str> {
 fn network_name(attachment: NicAttachment<'_>) -> String {
     match attachment {
         NicAttachment::Pool => "NAT".to_owned(),
+        NicAttachment::Lan {
+            network: Some(name), ..
+        } => name.to_owned(),
         NicAttachment::Lan { vlan: None, .. } => "VM Network".to_owned(),
         NicAttachment::Lan { vlan: Some(vlan), .. } => format!("VLAN {vlan}"),
         NicAttachment::Isolated(name) => format!("Internal {name}"),
