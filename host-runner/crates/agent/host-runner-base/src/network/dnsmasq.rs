@@ -182,11 +182,13 @@ fn build_arguments(dir: &Path, nics: &[Nic]) -> Vec<String> {
         "--dhcp-authoritative".to_owned(),
         format!("--dhcp-hostsfile={}", dir.join(DHCP_HOSTS_FILE).display()),
         format!("--dhcp-option=option:mtu,{MTU}"),
-        // Send no default route to a guest with a LAN interface: it must reply to LAN clients through that
+        // Send no default route to a guest that gets one on a LAN: it must reply to that LAN's clients through the same
         // interface.
         "--dhcp-option=tag:lan,option:router".to_owned(),
         // 0.0.0.0 means dnsmasq itself, which advertises itself by default only if it listens on port 53.
         "--dhcp-option=option:dns-server,0.0.0.0".to_owned(),
+        // This resolver would deny the names that only the guest's own servers know, such as those of Active Directory.
+        "--dhcp-option=tag:own-dns,option:dns-server".to_owned(),
     ];
     let active_nics = || nics.iter().filter(|nic| nic.is_up);
     // dnsmasq would refuse to start, and guests would lose IPv4 and DNS as well.
@@ -229,10 +231,11 @@ fn render_dhcp_hosts(nics: &[Nic]) -> String {
     let mut text = String::new();
     for nic in nics {
         let (mac, address) = (nic.mac, nic.address);
-        let tag = if nic.is_also_on_lan { ",set:lan" } else { "" };
+        let route_tag = if nic.has_lan_route { ",set:lan" } else { "" };
+        let dns_tag = if nic.has_own_dns { ",set:own-dns" } else { "" };
         let ipv6 = nic.ipv6.map(|ipv6| format!(",[{ipv6}]")).unwrap_or_default();
         // Omit the name, which dnsmasq could parse as a keyword. Writing to a String cannot fail.
-        let _ = writeln!(text, "{mac}{tag},{address}{ipv6}");
+        let _ = writeln!(text, "{mac}{route_tag}{dns_tag},{address}{ipv6}");
     }
     text
 }
@@ -345,7 +348,8 @@ mod tests {
             udp_forwards: Vec::new(),
             public_ports: BTreeSet::new(),
             virtual_ip_ports: Vec::new(),
-            is_also_on_lan: false,
+            has_lan_route: false,
+            has_own_dns: false,
             is_service_member: false,
         };
         let render = |remote_instances: &[RemoteInstance]| {

@@ -67,7 +67,8 @@ pub async fn check_support() -> Result<(), NetworkError> {
         udp_forwards: Vec::new(),
         public_ports: BTreeSet::new(),
         virtual_ip_ports: Vec::new(),
-        is_also_on_lan: false,
+        has_lan_route: false,
+        has_own_dns: false,
         is_service_member: false,
     };
     let remote_instance = RemoteInstance {
@@ -363,7 +364,7 @@ fn service_rules(plan: &NetworkPlan) -> [String; 2] {
 fn masquerade_rules(plan: &NetworkPlan) -> (String, bool) {
     let mut rules = String::new();
     // Writing to a String cannot fail.
-    for nic in plan.active_nics().filter(|nic| nic.is_also_on_lan) {
+    for nic in plan.active_nics().filter(|nic| nic.has_lan_route) {
         let _ = writeln!(rules, "    ip daddr {} ct status dnat masquerade", nic.address);
     }
     let networks: BTreeSet<Ipv4Addr> = plan.active_nics().map(|nic| pool_network(nic.address)).collect();
@@ -558,7 +559,8 @@ pub(super) mod tests {
             udp_forwards: Vec::new(),
             public_ports: BTreeSet::new(),
             virtual_ip_ports: Vec::new(),
-            is_also_on_lan: false,
+            has_lan_route: false,
+            has_own_dns: false,
             is_service_member: false,
         }
     }

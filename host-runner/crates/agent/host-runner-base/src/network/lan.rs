@@ -1,17 +1,21 @@
-//! Attaches guests directly to the host's LAN, where they get addresses from its DHCP server and any device
-//! can reach them.
+//! Attaches guests directly to the host's LANs, where any device can reach them.
 //!
-//! The host's uplink is left unchanged. Each guest interface gets a macvlan device with the guest's MAC
+//! The [uplink](super::uplink) is left unchanged. Each guest interface gets a macvlan device with the guest's MAC
 //! address, and nftables forwards frames between that device and the guest's tap before the host's network
 //! stack sees them. If a bridge [has all of the NIC's networks](LanTopology::bridge_for), the tap joins it instead.
 //!
 //! A trunk has one more pair of devices for each tagged VLAN, because the kernel hands a tagged frame to the
 //! uplink's VLAN device, if there is one, and nftables cannot restore the tag.
 //!
+//! A guest gets its address by DHCP. If that is fixed, nftables diverts its requests to a
+//! [server](super::private_dnsmasq) of its own. That needs nothing of the guest's system, and leaves no settings on its
+//! disks for a clone to inherit.
+//!
 //! ```text
 //! pondt-1-0              the tap device of a guest's NIC
 //! pondm-1-0              its macvlan device on the uplink
-//! pondv-20               the uplink's device for VLAN 20
+//! pondh-1-0              the link to its DHCP server
+//! pondv-20               the uplink's device for VLAN 20; that of another uplink is pondv-20-2
 //! pondq-1-0-14           the tap's device for VLAN 20 (0x14) of a trunk
 //! pondm-1-0-14           its macvlan device on pondv-20
 //! table netdev millpond  forwards frames between them, and prevents MAC spoofing and VLAN hopping
@@ -20,19 +24,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
+use std::path::Path;
 
+use api::FixedAddress;
 use serde_json::Value;
 
 use super::filter::{FilteredPort, PacketFilter, Policies};
 use super::lan_topology::{LanTopology, VlanMembership};
-use super::switch_port::{MACVLAN_PREFIX, SwitchPort, SwitchedNetwork, TRUNK_PREFIX, delete_devices};
-use super::tap::{disable_ipv6, exists, ip_batch, is_up, is_wireless, master, read_attribute};
-use super::{NetworkError, PortFailures, command, default_route_interface};
+use super::private_dnsmasq::{self, LINK_LOCAL_ADDRESS, PrivateDnsmasq, lan_lease_options};
+use super::switch_port::{
+    DHCP_LINK_PREFIX, MACVLAN_PREFIX, SwitchPort, SwitchedNetwork, TRUNK_PREFIX, delete_devices,
+};
+use super::tap::{disable_ipv6, exists, ip_batch, is_up, master, read_attribute};
+use super::{NetworkError, PortFailures, command, uplink};
 use crate::state::mac_address::MacAddress;
 
 const VLAN_PREFIX: &str = "pondv-";
-/// The hardware type of Ethernet interfaces. Source: Linux, `include/uapi/linux/if_arp.h`.
-const ARPHRD_ETHER: &str = "1";
+const DHCP_REQUEST: &str = "meta protocol ip udp sport 68 udp dport 67";
+const DHCP_REPLY: &str = "meta protocol ip udp sport 67 udp dport 68";
 /// Matches a DHCP reply that is unicast to the offered address. This reveals the address of a guest that
 /// never sends from it. Source: RFC 2131, 4.1.
 const DHCP_UNICAST_REPLY: &str = "ip daddr != 255.255.255.255 udp sport 67 udp dport 68";
@@ -46,9 +55,12 @@ const TAGGED_FRAME: &str = "ether type { 0x8100, 0x88a8 }";
 #[derive(Debug, Clone, Copy)]
 struct LanPort<'a> {
     port: &'a SwitchPort,
+    /// The interface of a named network.
+    uplink: Option<&'a str>,
     /// VLAN of the untagged frames, or `None` for the uplink's own network.
     vlan: Option<u16>,
     trunk: &'a [u16],
+    fixed_address: Option<&'a FixedAddress>,
 }
 
 /// Two devices between which nftables forwards the frames of one VLAN.
@@ -63,10 +75,17 @@ struct DevicePair {
 
 fn lan_ports(ports: &[SwitchPort]) -> impl Iterator<Item = LanPort<'_>> {
     ports.iter().filter_map(|port| match &port.network {
-        SwitchedNetwork::Lan { vlan, trunk } if port.is_enabled => Some(LanPort {
+        SwitchedNetwork::Lan {
+            uplink,
+            vlan,
+            trunk,
+            fixed_address,
+        } if port.is_enabled => Some(LanPort {
             port,
+            uplink: uplink.as_deref(),
             vlan: *vlan,
             trunk,
+            fixed_address: fixed_address.as_ref(),
         }),
         _ => None,
     })
@@ -94,6 +113,12 @@ impl LanPort<'_> {
         std::iter::once(untagged).chain(tagged).collect()
     }
 
+    /// Returns the link to the port's DHCP server, if it has a fixed address.
+    fn dhcp_link(self) -> Option<String> {
+        self.fixed_address
+            .map(|_| format!("{DHCP_LINK_PREFIX}{}", self.port.id))
+    }
+
     fn is_bridged(self) -> bool {
         master(&self.port.tap_name()).is_some()
     }
@@ -108,7 +133,11 @@ impl LanPort<'_> {
         let tap = self.port.tap_name();
         let is_complete = |pair: &DevicePair| exists(&pair.guest_side) && exists(&pair.macvlan);
 
+        // The link ends with the server.
+        let has_server = self.dhcp_link().is_none_or(|link| is_up(&link));
+
         is_up(&tap)
+            && has_server
             && match master(&tap) {
                 Some(bridge) => !self.vlans().any(|vlan| topology.is_shadowed(&bridge, vlan)),
                 None => self.pairs().iter().all(is_complete),
@@ -116,10 +145,21 @@ impl LanPort<'_> {
     }
 
     /// Creates the devices between the tap and the current uplink. They stay down until [`Self::bring_up`].
-    async fn create_devices(self) -> Result<(), NetworkError> {
+    async fn create_devices(self, network_dir: &Path) -> Result<(), NetworkError> {
         self.port.disconnect().await?;
 
-        let uplink = find_uplink()?;
+        let uplink = uplink::find(self.uplink)?;
+        uplink::ensure_up(&uplink).await?;
+
+        if let Some((fixed, link)) = self.fixed_address.zip(self.dhcp_link()) {
+            // The server answers no DNS queries.
+            let mut options = vec!["--port=0".to_owned()];
+            options.extend(lan_lease_options(self.port.mac, fixed));
+
+            let server = PrivateDnsmasq::new(network_dir, link);
+            server.start(&options, LINK_LOCAL_ADDRESS).await?;
+        }
+
         let topology = LanTopology::read();
         match topology.bridge_for(&uplink, self.vlan, self.trunk) {
             Some(bridge) => self.join_bridge(bridge, &topology).await,
@@ -197,10 +237,12 @@ impl LanPort<'_> {
 
     /// Lets frames pass. The port's rules must already be loaded, or they would reach the host's network stack.
     async fn bring_up(self) -> Result<(), NetworkError> {
+        let mut commands = self
+            .dhcp_link()
+            .map_or_else(String::new, |link| format!("link set dev {link} up\n"));
         if self.is_bridged() {
-            return ip_batch(&format!("link set dev {} up\n", self.port.tap_name())).await;
+            return ip_batch(&format!("{commands}link set dev {} up\n", self.port.tap_name())).await;
         }
-        let mut commands = String::new();
         for pair in self.pairs() {
             // The host does not know which multicast groups the guest joins (for IPv6 neighbour discovery,
             // for example), so receive them all. Writing to a String cannot fail.
@@ -244,20 +286,27 @@ impl LanPort<'_> {
             from_guest,
             "    {TAGGED_FRAME} drop\n    arp saddr ip != 0.0.0.0 update @seen {{ ether saddr . arp saddr ip }}"
         );
-        if is_bridged {
-            return ingress_chain(&tap, &from_guest);
-        }
+        let observe_lease =
+            format!("    ether daddr {mac} {DHCP_UNICAST_REPLY} update @seen {{ ether daddr . ip daddr }}\n");
+
+        // The LAN's DHCP server never hears of such a guest, and nothing else of the guest's reaches its own.
         let mut chains = String::new();
+        if let Some(link) = self.dhcp_link() {
+            let _ = writeln!(from_guest, "    {DHCP_REQUEST} fwd to \"{link}\"");
+            let from_server = format!("{observe_lease}    {DHCP_REPLY} fwd to \"{tap}\"\n    drop\n");
+            chains += &ingress_chain(&link, &from_server);
+        }
+
+        if is_bridged {
+            return chains + &ingress_chain(&tap, &from_guest);
+        }
         for pair in self.pairs() {
             let (guest_side, macvlan) = (&pair.guest_side, &pair.macvlan);
             let mut outbound = format!("    fwd to \"{macvlan}\"\n");
             let mut inbound = format!("    {TAGGED_FRAME} drop\n");
             if *guest_side == tap {
                 outbound.insert_str(0, &from_guest);
-                let _ = writeln!(
-                    inbound,
-                    "    ether daddr {mac} {DHCP_UNICAST_REPLY} update @seen {{ ether daddr . ip daddr }}"
-                );
+                inbound += &observe_lease;
             }
             let _ = writeln!(inbound, "    fwd to \"{guest_side}\"");
             chains += &ingress_chain(guest_side, &outbound);
@@ -297,30 +346,6 @@ fn render_deletions(listing: &str, target_mac: MacAddress) -> String {
     deletions
 }
 
-/// Returns the MTU of the host's LAN.
-pub fn uplink_mtu() -> u32 {
-    let mtu = find_uplink()
-        .ok()
-        .and_then(|uplink| read_attribute(&uplink, "mtu")?.parse().ok());
-    mtu.unwrap_or(1_500)
-}
-
-/// Returns the interface of the default route, if guests can share it.
-fn find_uplink() -> Result<String, NetworkError> {
-    let unavailable = |reason: String| NetworkError::LanUnavailable { reason };
-    let interface = default_route_interface()
-        .ok_or_else(|| unavailable("there is no default route to identify the uplink".to_owned()))?;
-    if is_wireless(&interface) {
-        return Err(unavailable(format!(
-            "{interface} is a Wi-Fi interface, which cannot carry additional MAC addresses"
-        )));
-    }
-    if read_attribute(&interface, "type").is_none_or(|kind| kind != ARPHRD_ETHER) {
-        return Err(unavailable(format!("{interface} is not an Ethernet interface")));
-    }
-    Ok(interface)
-}
-
 fn mtu_of(device: &str) -> String {
     read_attribute(device, "mtu").unwrap_or_else(|| "1500".to_owned())
 }
@@ -358,7 +383,14 @@ async fn ensure_vlan_device(
         return Ok(existing.to_owned());
     }
 
-    let name = format!("{VLAN_PREFIX}{vlan_id}");
+    // Other uplinks may have the same VLAN.
+    let mut name = format!("{VLAN_PREFIX}{vlan_id}");
+    let mut count = 1_u32;
+    while exists(&name) {
+        count += 1;
+        name = format!("{VLAN_PREFIX}{vlan_id}-{count}");
+    }
+
     ip_batch(&format!(
         "link add link {carrier} name {name} type vlan id {vlan_id}\n"
     ))
@@ -366,6 +398,11 @@ async fn ensure_vlan_device(
     disable_ipv6(&name)?;
     ip_batch(&format!("link set dev {name} up\n")).await?;
     Ok(name)
+}
+
+/// Returns the VLAN of a device that [`ensure_vlan_device`] has created.
+fn vlan_of_own_device(name: &str) -> Option<u16> {
+    name.strip_prefix(VLAN_PREFIX)?.split('-').next()?.parse().ok()
 }
 
 /// Makes a VLAN-aware bridge a member of a VLAN. An existing membership is left alone, because adding it again would
@@ -402,17 +439,20 @@ fn shadowed_vlan_devices(topology: &LanTopology) -> BTreeSet<&str> {
 /// Connects the enabled LAN ports among `ports`. Returns the instances with a port that cannot be connected,
 /// which does not affect the others. A port stays down until its instance's `policies` are in effect.
 pub async fn apply(
+    network_dir: &Path,
     ports: &[SwitchPort],
     filter: &PacketFilter,
     policies: &Policies,
 ) -> Result<PortFailures, NetworkError> {
     let topology = topology_for(ports);
     let shadowed = shadowed_vlan_devices(&topology);
-    let vlans = lan_ports(ports).flat_map(LanPort::vlans);
-    let in_use: BTreeSet<String> = vlans.map(|vlan| format!("{VLAN_PREFIX}{vlan}")).collect();
+    let in_use: BTreeSet<u16> = lan_ports(ports).flat_map(LanPort::vlans).collect();
     // A shadowed device takes its macvlans along, so their ports are connected anew below.
-    let is_useless = |name: &str| !in_use.contains(name) || shadowed.contains(name);
-    delete_devices(|name| name.starts_with(VLAN_PREFIX) && is_useless(name)).await?;
+    let is_unused = |name: &str| vlan_of_own_device(name).is_some_and(|vlan| !in_use.contains(&vlan));
+    delete_devices(|name| is_unused(name) || shadowed.contains(name)).await?;
+
+    let dhcp_links: Vec<String> = lan_ports(ports).filter_map(LanPort::dhcp_link).collect();
+    private_dnsmasq::remove_unused(network_dir, DHCP_LINK_PREFIX, &dhcp_links).await?;
 
     if !is_in_use(ports) {
         if is_table_loaded().await {
@@ -425,7 +465,7 @@ pub async fn apply(
     let all: Vec<LanPort<'_>> = lan_ports(ports).collect();
     for port in all {
         if !port.is_connected(&topology) {
-            if let Err(error) = port.create_devices().await {
+            if let Err(error) = port.create_devices(network_dir).await {
                 failures.push((port.port.instance, error));
                 continue;
             }
@@ -518,8 +558,47 @@ mod tests {
     use crate::network::switch_port::tests::port;
 
     fn lan_port(number: u8, trunk: &[u16]) -> SwitchPort {
-        let trunk = trunk.to_vec();
-        port(number, SwitchedNetwork::Lan { vlan: None, trunk })
+        port(number, lan(None, trunk, None))
+    }
+
+    fn lan(vlan: Option<u16>, trunk: &[u16], fixed_address: Option<FixedAddress>) -> SwitchedNetwork {
+        SwitchedNetwork::Lan {
+            uplink: None,
+            vlan,
+            trunk: trunk.to_vec(),
+            fixed_address,
+        }
+    }
+
+    #[test]
+    fn only_a_nic_with_a_fixed_address_has_its_dhcp_requests_diverted() {
+        let fixed = FixedAddress {
+            address: Ipv4Addr::new(192, 0, 2, 7),
+            prefix_len: 24,
+            gateway: None,
+            dns: Vec::new(),
+        };
+        let ports = [port(1, lan(None, &[], Some(fixed))), lan_port(2, &[])];
+
+        for is_bridged in [false, true] {
+            let rules: Vec<String> = lan_ports(&ports)
+                .map(|port| port.render_chains(is_bridged))
+                .collect();
+            let diversion = rules[0].find("dport 67 fwd to \"pondh-1-0\"").unwrap();
+
+            assert!(
+                rules[0]
+                    .find("fwd to \"pondm-1-0\"")
+                    .is_none_or(|to_lan| diversion < to_lan)
+            );
+            assert!(!rules[1].contains("pondh"));
+        }
+    }
+
+    #[test]
+    fn vlan_devices_of_all_uplinks_are_recognized() {
+        let vlans = ["pondv-20", "pondv-20-2", "eno1.20"].map(vlan_of_own_device);
+        assert_eq!(vlans, [Some(20), Some(20), None]);
     }
 
     #[test]
@@ -534,13 +613,7 @@ mod tests {
     #[test]
     fn port_of_a_vlan_aware_bridge_leaves_the_default_vlan_for_its_own() {
         let render = |vlan| {
-            let ports = [port(
-                1,
-                SwitchedNetwork::Lan {
-                    vlan,
-                    trunk: vec![30],
-                },
-            )];
+            let ports = [port(1, lan(vlan, &[30], None))];
             lan_ports(&ports).next().unwrap().render_memberships(Some(1))
         };
 

@@ -48,6 +48,7 @@ mod isolated_id;
 mod lan;
 mod lan_topology;
 mod port_reservations;
+mod private_dnsmasq;
 mod remote_peers;
 mod routing_rules;
 mod ruleset_generation;
@@ -59,6 +60,7 @@ mod storage_access_tests;
 mod storage_servers;
 mod switch_port;
 mod tap;
+mod uplink;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -66,7 +68,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ClusterConfig, GroupFirewall, NicAttachment, PortForward, Timestamp, VirtualIpPort};
+use api::{ClusterConfig, GroupFirewall, PortForward, Timestamp, VirtualIpPort};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -86,6 +88,7 @@ pub use self::port_reservations::PortReservation;
 pub use self::remote_peers::{ClusterTopology, IngressRoute, IngressTarget, MeshInterface};
 pub use self::switch_port::{SwitchPort, SwitchedNetwork};
 pub use self::tap::{has_ipv6, is_wireless};
+pub use self::uplink::list_uplinks;
 
 use self::address::has_conflicting_route;
 use self::address_reservations::AddressReservations;
@@ -126,9 +129,9 @@ pub const MTU: u32 = 1420;
 
 /// Returns the MTU of the network that a port is on.
 pub fn port_mtu(port: &SwitchPort) -> u32 {
-    match port.isolated_network() {
-        Some(_) => isolated::MTU,
-        None => lan::uplink_mtu(),
+    match &port.network {
+        SwitchedNetwork::Isolated(_) => isolated::MTU,
+        SwitchedNetwork::Lan { uplink, .. } => uplink::mtu(uplink.as_deref()),
     }
 }
 
@@ -159,8 +162,10 @@ struct Nic {
     public_ports: BTreeSet<(Transport, u16)>,
     /// The virtual IP ports that are forwarded to the instance.
     virtual_ip_ports: Vec<VirtualIpPort>,
-    /// Whether the instance also has an interface on the host's LAN.
-    is_also_on_lan: bool,
+    /// Whether a NIC on a LAN gives the guest its default route.
+    has_lan_route: bool,
+    /// Whether a fixed address names the guest's DNS servers.
+    has_own_dns: bool,
     /// Whether the instance is a service member, whose forwarded ports other hosts must reach.
     is_service_member: bool,
 }
@@ -190,6 +195,11 @@ impl Nic {
             assigned.filter(|port| is_up && is_allowed(port)).collect()
         };
 
+        // The DHCP server of a LAN is taken to name a router.
+        let fixed_addresses = || record.spec.lans().map(|lan| lan.fixed_address.as_ref());
+        let has_lan_route = fixed_addresses().any(|fixed| fixed.is_none_or(|fixed| fixed.gateway.is_some()));
+        let has_own_dns = fixed_addresses().flatten().any(|fixed| !fixed.dns.is_empty());
+
         Some(Self {
             instance: record.id,
             created_at: record.created_at,
@@ -209,7 +219,8 @@ impl Nic {
             } else {
                 launch.pool_ports(&record.spec)
             },
-            is_also_on_lan: has_lan_nic(record),
+            has_lan_route,
+            has_own_dns,
             is_service_member: record.spec.placement.service.is_some(),
         })
     }
@@ -647,11 +658,14 @@ impl PoolNetwork {
         for switch in &own_switches {
             switch.connect_ports().await?;
         }
-        if !has_lan_nic(&record) {
+        if record.spec.lans().next().is_none() {
             return Ok(());
         }
         let policies = self.policies().await;
-        first_failure_of(instance, lan::apply(&ports, &self.filter, &policies).await?)
+        first_failure_of(
+            instance,
+            lan::apply(&self.dir, &ports, &self.filter, &policies).await?,
+        )
     }
 
     /// Returns the isolated networks that guests on this host are attached to.
@@ -850,7 +864,7 @@ impl PoolNetwork {
             firewall::remove().await?;
         }
         self.forget_stale_udp_flows(&plan).await;
-        failures.extend(lan::apply(&plan.ports, &self.filter, &plan.policies).await?);
+        failures.extend(lan::apply(&self.dir, &plan.ports, &self.filter, &plan.policies).await?);
         failures.extend(isolated::apply(&plan.switches).await);
         failures.extend(sealed::apply(&self.dir, &plan.sealed_servers).await);
         forwarding::enable(&self.dir, plan.forwarded_families())?;
@@ -934,11 +948,6 @@ pub fn forward_listen_address(open: bool) -> Ipv4Addr {
     } else {
         Ipv4Addr::LOCALHOST
     }
-}
-
-/// Returns whether the instance has an interface on the host's LAN.
-pub fn has_lan_nic(record: &InstanceRecord) -> bool {
-    (record.spec.nic_attachments()).any(|attachment| matches!(attachment, NicAttachment::Lan { .. }))
 }
 
 /// Returns the name of the tap device for the guest with this address.

@@ -1,18 +1,15 @@
 //! DHCP and DNS for the copies in a rehearsal, whose guests expect them although their networks are
 //! [isolated](super::isolated).
 //!
-//! Each host runs a dnsmasq for its own copies on each such network. The process has a network namespace to itself, with
-//! nothing but a link to the network's bridge. So it can have the real gateway's address, and leads nowhere. The
-//! namespace and the link end with the process.
+//! Each host runs a [dnsmasq](super::private_dnsmasq) for its own copies on each such network, linked to the network's
+//! bridge. On the copy of the pool network, it has the real gateway's address.
 //!
 //! ```text
-//! pondd-5f03a1                   the bridge's end of the link
-//! RUNTIME/network/pondd-5f03a1/  dnsmasq's process ID and DNS records
+//! pondd-5f03a1  the bridge's end of the link
 //! ```
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
@@ -22,33 +19,53 @@ use rustix::process::Signal;
 use super::address::{gateway, pool_network};
 use super::dnsmasq::{self, DNS_HOSTS_FILE, DOMAIN};
 use super::isolated_id::{IsolatedNetworkId, SERVER_LINK_PREFIX};
-use super::switch_port::{SwitchPort, delete_devices};
-use super::tap::{GATEWAY_MAC, disable_ipv6, ip_batch, is_up, master};
-use super::{NetworkError, PortFailures, command};
-use crate::state::mac_address::MacAddress;
+use super::private_dnsmasq::{self, LINK_LOCAL_ADDRESS, PrivateDnsmasq, lan_lease_options};
+use super::switch_port::SwitchPort;
+use super::tap::{ip_batch, is_up, master};
+use super::{NetworkError, PortFailures};
+use crate::state::db::RehearsalRecord;
 use crate::state::registry::InstanceRecords;
-use crate::sys::fs::{file_error, remove_dir_if_exists};
-
-/// The server's address on a copy of the LAN, where any address of the guests' subnet could be taken.
-const LINK_LOCAL_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 0, 1);
-/// The server's end of the link.
-const INTERFACE: &str = "sealed";
 
 /// This host's server on one network of a rehearsal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedServer {
     network: IsolatedNetworkId,
-    /// Present on the copy of the pool network, where the server also answers for names.
-    gateway: Option<Ipv4Addr>,
     leases: Vec<Lease>,
     names: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Lease {
     instance: uuid::Uuid,
-    mac: MacAddress,
-    address: Ipv4Addr,
+    /// The address at which the guest expects the server.
+    server: Ipv4Addr,
+    /// What tells dnsmasq of the lease.
+    options: Vec<String>,
+}
+
+impl Lease {
+    fn of_port(port: &SwitchPort, rehearsal: &RehearsalRecord) -> Option<Self> {
+        let mac = *rehearsal.macs.get(port.index)?;
+
+        let (server, options) = if let Some(fixed) = rehearsal.lan_address_of(port.index) {
+            (LINK_LOCAL_ADDRESS, Vec::from(lan_lease_options(mac, &fixed)))
+        } else {
+            let address = rehearsal.copy.address.filter(|_| port.index == 0)?;
+            let range = format!(
+                "--dhcp-range={},static,255.255.0.0,infinite",
+                pool_network(address)
+            );
+            (
+                gateway(address),
+                vec![range, format!("--dhcp-host={mac},{address}")],
+            )
+        };
+        Some(Self {
+            instance: port.instance,
+            server,
+            options,
+        })
+    }
 }
 
 /// Returns the servers that the running guests with these `ports` need.
@@ -64,22 +81,16 @@ pub fn servers(
         let (Some(rehearsal), Some(network)) = (rehearsal, port.isolated_network()) else {
             continue;
         };
-        let (Some(address), Some(mac)) = (rehearsal.address_of(port.index), rehearsal.macs.get(port.index))
-        else {
+        let Some(lease) = Lease::of_port(port, rehearsal) else {
             continue;
         };
 
         let server = by_network.entry(network).or_insert_with(|| SealedServer {
             network,
-            gateway: (rehearsal.lan_nic != Some(port.index)).then(|| gateway(address)),
             leases: Vec::new(),
             names: render_names(records, remote_instances),
         });
-        server.leases.push(Lease {
-            instance: port.instance,
-            mac: *mac,
-            address,
-        });
+        server.leases.push(lease);
     }
     by_network.into_values().collect()
 }
@@ -108,118 +119,66 @@ fn render_names(records: &InstanceRecords, remote_instances: &[RemoteInstance]) 
 }
 
 impl SealedServer {
-    fn arguments(&self, dir: &Path) -> Vec<String> {
-        let mut arguments = vec![
-            "--conf-file=/dev/null".to_owned(),
-            dnsmasq::pid_file_argument(dir),
-            "--user=nobody".to_owned(),
-            "--no-hosts".to_owned(),
+    fn options(&self, dir: &Path) -> Vec<String> {
+        let mut options = vec![
             format!("--addn-hosts={}", dir.join(DNS_HOSTS_FILE).display()),
             format!("--domain={DOMAIN}"),
             // Every other name fails at once, so that no guest waits for the Internet.
-            "--no-resolv".to_owned(),
             "--local=/#/".to_owned(),
-            "--leasefile-ro".to_owned(),
-            "--dhcp-authoritative".to_owned(),
-            // The other hosts' servers answer their own copies.
-            "--dhcp-ignore=tag:!known".to_owned(),
         ];
-        if self.gateway.is_none() {
-            arguments.push("--dhcp-option=option:router".to_owned());
-            arguments.push("--dhcp-option=option:dns-server".to_owned());
-        }
 
-        for Lease { mac, address, .. } in &self.leases {
-            // The LAN's own mask is unknown. One as wide as the pool's keeps all copies in reach of each other.
-            let network = pool_network(*address);
-            let range = format!("--dhcp-range={network},static,255.255.0.0,infinite");
-            if !arguments.contains(&range) {
-                arguments.push(range);
-                let shared = format!("--shared-network={LINK_LOCAL_ADDRESS},{network}");
-                arguments.extend(self.gateway.is_none().then_some(shared));
+        // The leases of one subnet share its range.
+        for option in self.leases.iter().flat_map(|lease| &lease.options) {
+            if !options.contains(option) {
+                options.push(option.clone());
             }
-            arguments.push(format!("--dhcp-host={mac},{address}"));
         }
-        arguments
+        options
+    }
+
+    fn process(&self, network_dir: &Path) -> PrivateDnsmasq {
+        PrivateDnsmasq::new(network_dir, self.network.server_link_name())
     }
 
     /// Returns whether dnsmasq runs as it should, and is linked to the bridge.
     pub fn is_intact(&self, network_dir: &Path) -> bool {
-        let link = self.network.server_link_name();
-        let dir = network_dir.join(&link);
+        let process = self.process(network_dir);
 
-        let cmdline = dnsmasq::daemon(&dir).cmdline().unwrap_or_default();
-        let is_linked = is_up(&link) && master(&link) == Some(self.network.bridge_name());
-        is_linked && cmdline.get(1..) == Some(self.arguments(&dir).as_slice())
+        let is_linked = is_up(&process.link) && master(&process.link) == Some(self.network.bridge_name());
+        is_linked && process.runs_with(&self.options(&process.dir))
     }
 
     async fn apply(&self, network_dir: &Path) -> Result<(), NetworkError> {
-        let link = self.network.server_link_name();
-        let dir = network_dir.join(&link);
-        fs::create_dir_all(&dir).map_err(file_error("create", &dir))?;
-        dnsmasq::make_world_readable(network_dir, 0o755)?;
-        dnsmasq::make_world_readable(&dir, 0o755)?;
+        let process = self.process(network_dir);
+        process.create_dir()?;
 
-        let has_new_names = dnsmasq::write_if_changed(&dir.join(DNS_HOSTS_FILE), &self.names)?;
+        let has_new_names = dnsmasq::write_if_changed(&process.dir.join(DNS_HOSTS_FILE), &self.names)?;
         if self.is_intact(network_dir) {
             if has_new_names {
-                dnsmasq::daemon(&dir).signal(Signal::HUP);
+                dnsmasq::daemon(&process.dir).signal(Signal::HUP);
             }
             return Ok(());
         }
 
-        stop(&dir, &link).await?;
-        let arguments = self.arguments(&dir);
-        let mut command_line = vec!["--net", "dnsmasq"];
-        command_line.extend(arguments.iter().map(String::as_str));
-        command::run("unshare", &command_line, "").await?;
+        let address = self
+            .leases
+            .first()
+            .map_or(LINK_LOCAL_ADDRESS, |lease| lease.server);
+        process.start(&self.options(&process.dir), address).await?;
 
-        let pid = dnsmasq::daemon(&dir).pid().ok_or(NetworkError::CommandFailed {
-            program: "dnsmasq",
-            message: "it has exited".to_owned(),
-        })?;
-        self.connect(pid.as_raw_nonzero().get()).await
-    }
-
-    /// Links the namespace of process `pid` to the bridge. The last step makes the server [intact](Self::is_intact).
-    async fn connect(&self, pid: i32) -> Result<(), NetworkError> {
-        let (link, bridge) = (self.network.server_link_name(), self.network.bridge_name());
-        ip_batch(&format!(
-            "link add name {link} type veth peer name {INTERFACE} address {GATEWAY_MAC} netns {pid}\n"
-        ))
-        .await?;
-        disable_ipv6(&link)?;
-
-        let address = self.gateway.unwrap_or(LINK_LOCAL_ADDRESS);
-        let namespace = format!("--net=/proc/{pid}/ns/net");
-        let commands = format!("address add {address}/16 dev {INTERFACE}\nlink set dev {INTERFACE} up\n");
-        command::run("nsenter", &[&namespace, "ip", "-batch", "-"], &commands).await?;
-
+        // Last, because this makes the server intact.
+        let (link, bridge) = (&process.link, self.network.bridge_name());
         ip_batch(&format!("link set dev {link} master {bridge} up\n")).await
     }
 }
 
-/// The link goes first, because the kernel would remove it only some time after the process.
-async fn stop(dir: &Path, link: &str) -> Result<(), NetworkError> {
-    delete_devices(|device| device == link).await?;
-    dnsmasq::daemon(dir).stop().await;
-    Ok(())
-}
-
 /// Stops the servers that are not among `servers`.
 pub async fn remove_unused(network_dir: &Path, servers: &[SealedServer]) -> Result<(), NetworkError> {
-    for entry in fs::read_dir(network_dir).into_iter().flatten().flatten() {
-        let link = entry.file_name().to_string_lossy().into_owned();
-        let is_in_use = servers
-            .iter()
-            .any(|server| server.network.server_link_name() == link);
-
-        if link.starts_with(SERVER_LINK_PREFIX) && !is_in_use {
-            stop(&entry.path(), &link).await?;
-            remove_dir_if_exists(&entry.path())?;
-        }
-    }
-    Ok(())
+    let links: Vec<String> = servers
+        .iter()
+        .map(|server| server.network.server_link_name())
+        .collect();
+    private_dnsmasq::remove_unused(network_dir, SERVER_LINK_PREFIX, &links).await
 }
 
 /// Starts or updates `servers`, whose bridges must exist. Returns the instances whose server has failed.
@@ -262,7 +221,7 @@ mod tests {
 
         let records = InstanceRecords::from([(copy.id, copy)]);
         let [server] = servers(&[port], &records, &[]).try_into().unwrap();
-        (server.arguments(Path::new("/run")).join(" "), server.names)
+        (server.options(Path::new("/run")).join(" "), server.names)
     }
 
     #[test]
@@ -281,9 +240,9 @@ mod tests {
         let (arguments, _) = serve(true);
 
         for expected in [
-            "--dhcp-option=option:router ",
+            "--dhcp-option=tag:nic52aa00000001,option:router ",
             "--shared-network=169.254.0.1,192.168.0.0",
-            "--dhcp-host=52:aa:00:00:00:01,192.168.4.9",
+            "--dhcp-host=52:aa:00:00:00:01,set:nic52aa00000001,192.168.4.9",
         ] {
             assert!(arguments.contains(expected), "{arguments}");
         }

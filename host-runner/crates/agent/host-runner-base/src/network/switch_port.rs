@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use api::NicAttachment;
+use api::{FixedAddress, HostLanNetwork, NicAttachment};
 use uuid::Uuid;
 
 use super::NetworkError;
@@ -22,7 +22,15 @@ pub const ISOLATED_TAP_PREFIX: &str = "pondi-";
 pub const MACVLAN_PREFIX: &str = "pondm-";
 /// Prefix of the VLAN devices on a trunk's tap device.
 pub const TRUNK_PREFIX: &str = "pondq-";
-const PORT_PREFIXES: [&str; 4] = [LAN_TAP_PREFIX, ISOLATED_TAP_PREFIX, MACVLAN_PREFIX, TRUNK_PREFIX];
+/// Prefix of the link to the DHCP server of a port with a fixed address.
+pub const DHCP_LINK_PREFIX: &str = "pondh-";
+const PORT_PREFIXES: [&str; 5] = [
+    LAN_TAP_PREFIX,
+    ISOLATED_TAP_PREFIX,
+    MACVLAN_PREFIX,
+    TRUNK_PREFIX,
+    DHCP_LINK_PREFIX,
+];
 
 /// With three hexadecimal digits, the longest device name just fits the kernel's limit of 15 characters.
 const TAP_NUMBER_MAX: u16 = 0xfff;
@@ -47,15 +55,51 @@ pub struct SwitchPort {
 /// The network of a [`SwitchPort`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SwitchedNetwork {
-    /// The host's LAN.
+    /// A LAN of the host.
     Lan {
+        /// The interface that leads to it, or `None` for that of the default route.
+        uplink: Option<String>,
         /// VLAN of the untagged frames.
         vlan: Option<u16>,
         /// VLANs of the tagged frames.
         trunk: Vec<u16>,
+        /// The address that the host gives the guest.
+        fixed_address: Option<FixedAddress>,
     },
     /// An isolated network.
     Isolated(IsolatedNetworkId),
+}
+
+impl SwitchedNetwork {
+    /// Returns `None` for the pool network, and for a named network that is not among `lans`. No other LAN may stand in
+    /// for that one.
+    fn of(attachment: NicAttachment<'_>, group: Option<&str>, lans: &[HostLanNetwork]) -> Option<Self> {
+        match attachment {
+            NicAttachment::Pool => None,
+            NicAttachment::Isolated(name) => Some(Self::Isolated(IsolatedNetworkId::new(group, name))),
+            NicAttachment::Lan {
+                network,
+                vlan,
+                trunk,
+                fixed_address,
+            } => {
+                let (uplink, vlan) = match network {
+                    Some(name) => {
+                        let lan = lans.iter().find(|lan| lan.name == name)?;
+                        (Some(lan.interface.clone()), lan.vlan)
+                    }
+                    None => (None, vlan),
+                };
+                Some(Self::Lan {
+                    uplink,
+                    vlan,
+                    // The VLAN of a named network is untagged, and so cannot be tagged too.
+                    trunk: trunk.iter().copied().filter(|id| Some(*id) != vlan).collect(),
+                    fixed_address: fixed_address.cloned(),
+                })
+            }
+        }
+    }
 }
 
 impl SwitchPort {
@@ -65,34 +109,29 @@ impl SwitchPort {
             return Vec::new();
         };
         match launch.tap_number {
-            Some(number) => Self::numbered(record, number),
+            Some(number) => Self::numbered(record, number, &launch.lan_networks),
             // Earlier releases named the devices of their only LAN NIC after the end of its MAC address.
             None if launch.has_port => {
-                Self::with_ids(record, |_, mac| mac.to_string().split(':').skip(2).collect())
+                Self::with_ids(record, &[], |_, mac| mac.to_string().split(':').skip(2).collect())
             }
             None => Vec::new(),
         }
     }
 
-    /// Returns the ports of a guest with the given tap number.
-    pub fn numbered(record: &InstanceRecord, tap_number: u16) -> Vec<Self> {
-        Self::with_ids(record, |index, _| format!("{tap_number:x}-{index}"))
+    /// Returns the ports of a guest with the given tap number and named networks.
+    pub fn numbered(record: &InstanceRecord, tap_number: u16, lans: &[HostLanNetwork]) -> Vec<Self> {
+        Self::with_ids(record, lans, |index, _| format!("{tap_number:x}-{index}"))
     }
 
-    fn with_ids(record: &InstanceRecord, id: impl Fn(usize, MacAddress) -> String) -> Vec<Self> {
+    fn with_ids(
+        record: &InstanceRecord,
+        lans: &[HostLanNetwork],
+        id: impl Fn(usize, MacAddress) -> String,
+    ) -> Vec<Self> {
         let spec = &record.spec;
         let runs_here = !super::is_owned_elsewhere(record) && !record.is_incoming();
         let port = |(index, (attachment, mac)): (usize, (NicAttachment<'_>, &MacAddress))| {
-            let network = match attachment {
-                NicAttachment::Pool => return None,
-                NicAttachment::Lan { vlan, trunk } => SwitchedNetwork::Lan {
-                    vlan,
-                    trunk: trunk.to_vec(),
-                },
-                NicAttachment::Isolated(name) => {
-                    SwitchedNetwork::Isolated(IsolatedNetworkId::new(spec.placement.group.as_deref(), name))
-                }
-            };
+            let network = SwitchedNetwork::of(attachment, spec.placement.group.as_deref(), lans)?;
             Some(Self {
                 instance: record.id,
                 index,
@@ -265,6 +304,26 @@ pub(super) mod tests {
             is_committed: false,
         });
         assert!(!is_enabled(&incoming));
+    }
+
+    #[test]
+    fn named_network_is_the_one_of_the_launch_and_never_the_default_lan() {
+        let mut record = running(Some(1));
+        record.spec.networks[1].lan.as_mut().unwrap().network = Some("dmz".to_owned());
+        assert!(SwitchPort::of_running_guest(&record).is_empty());
+
+        record.launch.as_mut().unwrap().lan_networks = vec![HostLanNetwork {
+            name: "dmz".to_owned(),
+            interface: "eno2".to_owned(),
+            vlan: Some(20),
+        }];
+        let expected = SwitchedNetwork::Lan {
+            uplink: Some("eno2".to_owned()),
+            vlan: Some(20),
+            trunk: Vec::new(),
+            fixed_address: None,
+        };
+        assert_eq!(SwitchPort::of_running_guest(&record)[0].network, expected);
     }
 
     #[test]

@@ -50,6 +50,7 @@ pub fn launch(run: u32, ended: bool) -> LaunchRecord {
         ipv6: None,
         has_port: false,
         tap_number: None,
+        lan_networks: Vec::new(),
         started_at: None,
         progress: BootProgress::PoweredOn,
         boot_ms: None,
@@ -142,6 +143,7 @@ pub fn rehearsal(original_name: &str, address: Option<std::net::Ipv4Addr>) -> su
         },
         macs: "52:aa:00:00:00:01".parse().into_iter().collect(),
         lan_nic: None,
+        fixed_addresses: Vec::new(),
         lifetime_s: 0,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{ApiError, DISK_SNAPSHOTS_MAX, ErrorCode, RunState, ThinProvisioning};
+use api::{ApiError, DISK_SNAPSHOTS_MAX, ErrorCode, LanNetworkMissing, RunState, ThinProvisioning};
 use planner::Refusal;
 use planner::inventory::InventoryError;
 use uuid::Uuid;
@@ -104,6 +104,8 @@ pub enum InstanceError {
         cause: String,
         remedy: String,
     },
+    #[error(transparent)]
+    LanNetworkMissing(#[from] LanNetworkMissing),
     /// A disk cannot be moved, or is being moved.
     #[error(transparent)]
     DiskMove(#[from] DiskMoveError),
@@ -348,6 +350,7 @@ impl InstanceError {
             Self::NetworkBlocked { remedy, .. } => ApiError::new(ErrorCode::NoNetwork, message)
                 .with("why", "blocked")
                 .with("remedy", remedy.as_str()),
+            Self::LanNetworkMissing(error) => error.to_api(),
             Self::FirewallUnavailable { remedy } => ApiError::new(ErrorCode::NoNetwork, message)
                 .with("why", "firewall")
                 .with("remedy", *remedy),

@@ -88,6 +88,13 @@ impl CopyOrder {
         let is_on_lan = |attachment| matches!(attachment, NicAttachment::Lan { .. });
         let lan_nic = original.spec.nic_attachments().position(is_on_lan);
 
+        let fixed_address = |nic: &NetworkSpec| nic.lan.as_ref()?.fixed_address.clone();
+        let fixed_addresses: Vec<_> = original.spec.networks.iter().map(fixed_address).collect();
+        let lan_address = lan_nic.and_then(|index| {
+            let fixed = fixed_addresses.get(index)?.as_ref();
+            fixed.map(|fixed| fixed.address).or(self.request.lan_address)
+        });
+
         let mut mark = RehearsalRecord {
             copy: RehearsalCopy {
                 rehearsal: self.rehearsal,
@@ -95,12 +102,13 @@ impl CopyOrder {
                 original_name: original.spec.name.clone(),
                 data_at,
                 address: original.address().filter(|_| original.spec.is_on_pool_network()),
-                lan_address: lan_nic.and(self.request.lan_address),
+                lan_address,
                 expires_at: now,
                 is_expiring: false,
             },
             macs: original.macs.clone(),
             lan_nic,
+            fixed_addresses,
             lifetime_s: 0,
         };
         mark.extend(self.request.lifetime_s, now);
@@ -112,6 +120,9 @@ impl CopyOrder {
 fn sealed_network(attachment: NicAttachment<'_>) -> String {
     match attachment {
         NicAttachment::Pool => "sealed-pool".to_owned(),
+        NicAttachment::Lan {
+            network: Some(name), ..
+        } => format!("sealed-lan-{name}"),
         NicAttachment::Lan { vlan: None, .. } => "sealed-lan".to_owned(),
         NicAttachment::Lan { vlan: Some(vlan), .. } => format!("sealed-vlan-{vlan}"),
         NicAttachment::Isolated(name) => name.to_owned(),
@@ -244,12 +255,14 @@ mod tests {
 
     /// Returns an instance with every kind of access, and its copy.
     fn original_and_copy() -> (InstanceRecord, InstanceRecord) {
+        let fixed = json!({"address": "192.0.2.7", "prefix_len": 24, "dns": ["192.0.2.2"]});
+        let dmz = json!({"network": "dmz", "fixed_address": fixed});
         let mut original = record(512, 64);
         original.spec = from_value(json!({
             "name": "files", "image": "debian",
             "placement": {"group": "office"},
             "ports": [{"guest": 445, "host": 445, "open": true}],
-            "networks": [{}, {"lan": {}}, {"lan": {"vlan": 20}}, {}],
+            "networks": [{}, {"lan": {}}, {"lan": {"vlan": 20}}, {}, {"lan": dmz}],
             "hardware": {
                 "nics": [{}, {"mac": "bc:24:11:a3:da:b1", "trunk": [7]}, {}, {"isolated_network": "lan"}],
                 "devices": [{"bus": "pci", "model": "8086:1521"}],
@@ -275,7 +288,13 @@ mod tests {
         let (original, copy) = original_and_copy();
 
         let networks: Vec<_> = copy.spec.nic_attachments().collect();
-        let expected = ["sealed-pool", "sealed-lan", "sealed-vlan-20", "lan"];
+        let expected = [
+            "sealed-pool",
+            "sealed-lan",
+            "sealed-vlan-20",
+            "lan",
+            "sealed-lan-dmz",
+        ];
         assert_eq!(networks, expected.map(NicAttachment::Isolated));
         assert_eq!(copy.spec.hardware().smbios_uuid, Some(original.id));
         assert!(api::is_rehearsal_copy(copy.id, &copy.spec));
@@ -284,8 +303,12 @@ mod tests {
         let mark = copy.intent.rehearsal.unwrap();
         assert_eq!(mark.macs, original.macs);
         assert_eq!(
-            [1, 2].map(|nic| mark.address_of(nic)),
+            [1, 2].map(|nic| mark.lan_address_of(nic).map(|lease| lease.address)),
             [Some([192, 168, 1, 9].into()), None]
+        );
+        assert_eq!(
+            mark.lan_address_of(4),
+            original.spec.lans().last().unwrap().fixed_address
         );
 
         let request = CreateInstance {
@@ -301,7 +324,7 @@ mod tests {
         type Change = fn(&mut InstanceRecord, &InstanceSpec);
         let changes: [Change; 7] = [
             |copy, _| copy.spec.hardware_mut().nics[0].isolated_network = None,
-            |copy, original| copy.spec.networks[1] = original.networks[1],
+            |copy, original| copy.spec.networks[1] = original.networks[1].clone(),
             |copy, original| copy.spec.placement = original.placement.clone(),
             |copy, original| copy.spec.hardware_mut().devices = original.hardware().devices.clone(),
             |copy, _| copy.spec.hardware_mut().shared_folders[0].read_only = false,

@@ -14,9 +14,9 @@ pub fn spec_of_copy(mut spec: InstanceSpec, name: String) -> InstanceSpec {
     // A service would route requests to the copy, or delete it as a surplus member.
     spec.placement.leave_service();
     make_ports_private(&mut spec);
+    spec.clear_identity();
 
     if let Some(hardware) = &mut spec.hardware {
-        hardware.clear_identity();
         hardware.devices.clear();
         for folder in &mut hardware.shared_folders {
             folder.read_only = true;
@@ -95,6 +95,7 @@ mod tests {
         let original = json!({
             "name": "web", "image": "debian", "placement": {"service": Uuid::from_u128(1)},
             "ports": [{"guest": 80, "host": 8080, "open": true}], "udp_ports": [{"guest": 53, "open": true}],
+            "networks": [{}, {"lan": {"network": "dmz", "fixed_address": {"address": "192.0.2.7", "prefix_len": 24}}}],
             "hardware": {
                 "smbios_uuid": Uuid::from_u128(2), "nics": [{"mac": "bc:24:11:00:00:0a"}],
                 "shared_folders": [{"name": "media"}],
@@ -102,6 +103,7 @@ mod tests {
         });
         let copy = json!({
             "name": "copy", "image": "debian", "ports": [{"guest": 80}], "udp_ports": [{"guest": 53}],
+            "networks": [{}, {"lan": {"network": "dmz"}}],
             "hardware": {"shared_folders": [{"name": "media", "read_only": true}]},
         });
 

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use api::{HardwareSupport, HostInfo};
+use api::{HardwareSupport, HostInfo, HostLanNetwork};
 
 use crate::hypervisor::passthrough::{HostDevices, SharedFolders};
 use crate::hypervisor::qemu;
+use crate::network::list_uplinks;
 use crate::sys::fs::FileError;
 
 /// Inspects the installed firmware and programs. [`with_current_passthrough`] adds the rest.
@@ -35,6 +36,16 @@ pub fn with_current_passthrough(mut facts: HostInfo, state_dir: &Path) -> HostIn
     if let Some(support) = &mut facts.hardware {
         support.devices = or_empty(HostDevices::new(state_dir).list());
         support.shared_folders = or_empty(SharedFolders::new(state_dir).list());
+    }
+    facts
+}
+
+/// Returns the facts with the host's current interfaces, and those of the `assigned` networks whose interface it has.
+pub fn with_lan_networks(mut facts: HostInfo, mut assigned: Vec<HostLanNetwork>) -> HostInfo {
+    if let Some(support) = &mut facts.hardware {
+        support.lan_interfaces = list_uplinks();
+        assigned.retain(|network| support.lan_interfaces.contains(&network.interface));
+        support.lan_networks = assigned;
     }
     facts
 }

@@ -3,16 +3,17 @@
 //!
 //! Other components add their status to the facts here. Every change is published as an event.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use api::{
     ApiError, Author, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
-    IngressStatus, Notifications, Overcommit, PoolMember, ServiceState, VirtualIpStatus,
+    HostLanNetwork, IngressStatus, Notifications, Overcommit, PoolMember, ServiceState, VirtualIpStatus,
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::hardware_support::with_lan_networks;
 use super::peer_cpu_models::PeerCpuModels;
 use super::{HostError, HostProbe, cluster_config, page_sharing};
 use crate::images::ImageStore;
@@ -41,6 +42,8 @@ pub struct HostInfoCache {
     /// When the stored inspection began. Held from reading the cheap facts until they are stored, so that no reading
     /// replaces a later one. Taken after `config_lock`.
     inspected_at: Mutex<Instant>,
+    /// The pool's LAN networks that name an interface for this host. Taken after `inspected_at`.
+    lan_networks: Mutex<Vec<HostLanNetwork>>,
 }
 
 /// The result of a full inspection, which takes too long to run under a lock.
@@ -86,9 +89,10 @@ impl HostInfoCache {
             probe,
             images,
             events,
-            latest: RwLock::new(Arc::new(initial)),
+            latest: RwLock::new(Arc::new(with_lan_networks(initial, Vec::new()))),
             config_lock: Mutex::default(),
             inspected_at: Mutex::new(started_at),
+            lan_networks: Mutex::default(),
         })
     }
 
@@ -314,6 +318,25 @@ impl HostInfoCache {
             .map(drop)
     }
 
+    fn lan_networks(&self) -> MutexGuard<'_, Vec<HostLanNetwork>> {
+        self.lan_networks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the LAN networks that the pool assigns to this host. `read` runs under a lock, so that no reading
+    /// replaces a later one.
+    pub fn assign_lan_networks(&self, read: impl FnOnce() -> Vec<HostLanNetwork>) {
+        let is_changed = {
+            let mut assigned = self.lan_networks();
+            let previous = std::mem::replace(&mut *assigned, read());
+            *assigned != previous
+        };
+
+        if is_changed {
+            let _guard = self.inspected_at.lock().unwrap_or_else(PoisonError::into_inner);
+            self.store_probed(HostInfo::clone(&self.current()));
+        }
+    }
+
     /// Publishes the cluster network status.
     pub fn set_cluster_network_status(&self, status: Option<ClusterNetworkStatus>) {
         self.update(|latest| HostInfo {
@@ -419,6 +442,9 @@ impl HostInfoCache {
 
     /// Stores probed facts, preserving the fields that other components maintain. The caller holds `inspected_at`.
     fn store_probed(&self, probed: HostInfo) {
+        let assigned = self.lan_networks().clone();
+        let probed = with_lan_networks(probed, assigned);
+
         self.update(|latest| HostInfo {
             health: latest.health.clone(),
             overcommit: latest.overcommit.clone(),

@@ -9,10 +9,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     Ancestor, ApiError, BootProgress, Checkpoint, DiskSnapshot, DiskSpec, FailoverRecord, Failure,
-    FirstBootProgress, Hardware, HardwareConfig, HypervisorChoice, Instance, InstanceMigration,
-    InstanceReplication, InstanceSpec, InstanceUsage, LanNetwork, Lineage, Mib, MigrationPhase,
-    OwnershipClaim, PortForward, PortForwardSpec, ReplicaLocation, ReplicationConfig, RunState,
-    SnapshotPolicy, SnapshotScheduleStatus, StopInstance, Timestamp, VirtualIpPort,
+    FirstBootProgress, Hardware, HardwareConfig, HostLanNetwork, HypervisorChoice, Instance,
+    InstanceMigration, InstanceReplication, InstanceSpec, InstanceUsage, LanNetwork, Lineage, Mib,
+    MigrationPhase, OwnershipClaim, PortForward, PortForwardSpec, ReplicaLocation, ReplicationConfig,
+    RunState, SnapshotPolicy, SnapshotScheduleStatus, StopInstance, Timestamp, VirtualIpPort,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -445,6 +445,10 @@ pub struct LaunchRecord {
     /// or if an earlier release launched it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tap_number: Option<u16>,
+    /// The named networks of the guest's NICs, as they were at its launch. No change of the pool's settings moves a
+    /// running guest to another LAN, or cuts it off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lan_networks: Vec<HostLanNetwork>,
     /// When the vCPUs started running. `None` until then.
     pub started_at: Option<Timestamp>,
     /// Boot progress of the guest.
@@ -600,7 +604,7 @@ impl HardwareShape {
             hardware: Some(Box::new(hardware)).filter(|hardware| !hardware.is_default()),
             vcpus: spec.vcpus,
             memory_mib: spec.memory_mib,
-            nics: spec.networks.iter().map(|network| network.lan).collect(),
+            nics: spec.networks.iter().map(|network| network.lan.clone()).collect(),
         }
     }
 }

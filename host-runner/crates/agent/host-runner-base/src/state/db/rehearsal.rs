@@ -1,8 +1,6 @@
 //! The state of an instance that is a copy in a rehearsal, and the rule by which it expires.
 
-use std::net::Ipv4Addr;
-
-use api::{RehearsalCopy, Timestamp};
+use api::{FixedAddress, RehearsalCopy, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::InstanceRecord;
@@ -18,6 +16,9 @@ pub struct RehearsalRecord {
     pub macs: Vec<MacAddress>,
     /// The NIC that gets the LAN address.
     pub lan_nic: Option<usize>,
+    /// The fixed address that each of the original's NICs has.
+    #[serde(default)]
+    pub fixed_addresses: Vec<Option<FixedAddress>>,
     /// From the start or the last extension.
     pub lifetime_s: u32,
 }
@@ -65,13 +66,19 @@ impl RehearsalRecord {
         self.copy.is_expiring = true;
     }
 
-    /// Returns the address that DHCP gives the NIC at `index`, if any.
-    pub fn address_of(&self, index: usize) -> Option<Ipv4Addr> {
-        if self.lan_nic == Some(index) {
-            self.copy.lan_address
-        } else {
-            self.copy.address.filter(|_| index == 0)
+    /// Returns what DHCP gives the NIC at `index`, if the original's is on a LAN and its address is known.
+    pub fn lan_address_of(&self, index: usize) -> Option<FixedAddress> {
+        if let Some(Some(fixed)) = self.fixed_addresses.get(index) {
+            return Some(fixed.clone());
         }
+
+        // The LAN's own mask is unknown. One as wide as the pool's keeps all copies in reach of each other.
+        Some(FixedAddress {
+            address: self.copy.lan_address.filter(|_| self.lan_nic == Some(index))?,
+            prefix_len: 16,
+            gateway: None,
+            dns: Vec::new(),
+        })
     }
 }
 

@@ -6,6 +6,7 @@ pub mod devices;
 mod elastic;
 mod firewall;
 mod hardware;
+mod lan_networks;
 mod networks;
 pub mod windows_setup;
 
@@ -19,6 +20,7 @@ use api::{
 };
 
 pub use self::firewall::check_firewall;
+pub use self::lan_networks::{check_lan_network, is_interface_name};
 
 use self::hardware::HardwareViolation;
 use crate::state::port_forwards::Transport;

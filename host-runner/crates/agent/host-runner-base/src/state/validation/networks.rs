@@ -7,10 +7,10 @@ use api::{
     NicPciAddress, SPEC_BOUNDS,
 };
 
+use super::lan_networks::{self, VLAN_BOUNDS};
 use super::{ValidationError, check_count, check_label, check_optional_range, check_range};
 use crate::state::mac_address::MacAddress;
 
-const VLAN_BOUNDS: Bounds = Bounds { min: 1, max: 4_094 };
 /// Each tagged VLAN takes up to three devices on the host.
 const TRUNK_LENGTH: Bounds = Bounds { min: 0, max: 64 };
 /// Each bus number up to the highest takes a PCI bridge.
@@ -35,6 +35,7 @@ pub fn check(spec: &InstanceSpec) -> Result<(), ValidationError> {
     for (index, network) in spec.networks.iter().enumerate() {
         check_nic(network, &spec.hardware().nic(index))?;
     }
+    lan_networks::check(spec)?;
     check_pool_network(spec)?;
     check_macs(nics)?;
     check_pci_addresses(spec)?;
@@ -75,8 +76,7 @@ fn check_nic(NetworkSpec { limit, lan }: &NetworkSpec, nic: &NicHardware) -> Res
             return invalid(FIELD, "a NIC on the LAN cannot also be on an isolated network");
         }
     }
-    let untagged = lan.and_then(|lan| lan.vlan);
-    check_optional_range("networks.lan.vlan", untagged.map(u32::from), VLAN_BOUNDS)?;
+    let untagged = lan.as_ref().and_then(|lan| lan.vlan);
     check_trunk(&nic.trunk, lan.is_some(), untagged)
 }
 

@@ -3,7 +3,9 @@
 
 use std::path::Path;
 
-use api::{ApiError, ErrorCode, HostInfo, InstanceSpec, NetworkMode, NetworkSpec, NicAttachment};
+use api::{
+    ApiError, ErrorCode, HostInfo, HostLanNetwork, InstanceSpec, NetworkMode, NetworkSpec, NicAttachment,
+};
 
 use super::ReconcilerContext;
 use crate::compute::error::InstanceError;
@@ -22,6 +24,8 @@ pub struct GuestNetwork {
     pub address: Option<InstanceAddress>,
     /// Names the tap devices of the NICs outside the pool network, if they get any.
     pub tap_number: Option<u16>,
+    /// The named networks that its NICs are on.
+    pub lan_networks: Vec<HostLanNetwork>,
 }
 
 impl GuestNetwork {
@@ -34,7 +38,11 @@ impl GuestNetwork {
         check_network_available(&record.spec, &facts).map_err(|error| error.to_api())?;
 
         if facts.network == NetworkMode::Pool {
-            Self::with_taps(context, record).await
+            let lan_networks = facts.lan_networks_for(&record.spec, &facts.hostname);
+            Ok(Self {
+                lan_networks: lan_networks.map_err(|error| error.to_api())?,
+                ..Self::with_taps(context, record).await?
+            })
         } else {
             Self::in_user_mode(context, &record.spec)
         }
@@ -83,7 +91,9 @@ impl GuestNetwork {
 
     /// Describes the instance's NICs for the hypervisor. `is_accelerated` is whether it uses KVM.
     pub fn nics(&self, record: &InstanceRecord, is_accelerated: bool) -> Vec<GuestNic> {
-        let ports = (self.tap_number).map_or(Vec::new(), |number| SwitchPort::numbered(record, number));
+        let ports = (self.tap_number).map_or(Vec::new(), |number| {
+            SwitchPort::numbered(record, number, &self.lan_networks)
+        });
         let can_use_vhost = is_accelerated && Path::new(VHOST_NET_DEVICE).exists();
         let nic = |(index, (mac, network)): (usize, (&MacAddress, &NetworkSpec))| {
             let is_on_pool_network = index == 0 && record.spec.is_on_pool_network();

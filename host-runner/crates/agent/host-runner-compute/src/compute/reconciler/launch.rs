@@ -326,6 +326,7 @@ async fn record_launch(
         ipv6: address.and_then(|address| address.ipv6),
         has_port: address.is_some(),
         tap_number: network.tap_number,
+        lan_networks: network.lan_networks.clone(),
         started_at: resumed
             .filter(|_| record.is_incoming())
             .and_then(|launch| launch.started_at),

@@ -204,9 +204,7 @@ fn orphan_record(record: &InstanceRecord, records: &InstanceRecords) -> Instance
     });
     let mut spec = record.spec.clone();
     spec.name = names.into_iter().find(is_free).unwrap_or(stem);
-    if let Some(hardware) = &mut spec.hardware {
-        hardware.clear_identity();
-    }
+    spec.clear_identity();
     let random_mac = |_: &MacAddress| generate_mac(|mac| record.macs.contains(mac));
     let mut snapshots = record.snapshots.clone();
     snapshots.retain(|snapshot| !snapshot.is_internal);

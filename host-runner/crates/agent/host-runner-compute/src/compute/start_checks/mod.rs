@@ -462,14 +462,16 @@ pub fn check_can_start(
 ///
 /// A disconnected NIC counts too, because it can be connected while the guest runs.
 pub fn check_network_available(spec: &InstanceSpec, facts: &HostInfo) -> Result<(), InstanceError> {
-    match facts.network_blocker() {
-        Some(blocker) if !spec.networks.is_empty() => Err(InstanceError::NetworkBlocked {
+    if let Some(blocker) = facts.network_blocker().filter(|_| !spec.networks.is_empty()) {
+        return Err(InstanceError::NetworkBlocked {
             name: spec.name.clone(),
             cause: blocker.finding.clone(),
             remedy: blocker.remedy.clone().unwrap_or_default(),
-        }),
-        _ => Ok(()),
+        });
     }
+
+    facts.lan_networks_for(spec, &facts.hostname)?;
+    Ok(())
 }
 
 /// Checks that the host can reserve more memory for a running instance. Pure.

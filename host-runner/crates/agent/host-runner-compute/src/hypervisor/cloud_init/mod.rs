@@ -590,8 +590,10 @@ mod tests {
     #[test]
     fn dhcp_settings_follow_each_nics_network() {
         let lan = NicAttachment::Lan {
+            network: None,
             vlan: None,
             trunk: &[],
+            fixed_address: None,
         };
         let config = network_config(
             &[MacAddress::default(); 2],
