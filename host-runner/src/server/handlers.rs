@@ -22,6 +22,7 @@ use super::changes::Changes;
 use super::error::ErrorResponse;
 use super::extract::{Filter, JsonBody, PathId, PathText, QueryParams};
 use super::instance_change::edit_spec;
+use super::lan_networks::claim_addresses;
 use super::preconditions::RequestPrecondition;
 use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager, Precondition};
 use crate::firewall_authors::Author;
@@ -246,6 +247,7 @@ pub async fn create(
     author
         .attribute_spec(&mut body.spec, current.as_ref().map(|current| &current.spec))
         .map_err(|denial| denial.to_api())?;
+    let _addresses = claim_addresses(&api, id, &body.spec, current.as_ref()).await?;
 
     if let Some(current) = current.filter(|_| options.restart && precondition != Precondition::MustNotExist)
         && Box::pin(restart_for_edit(&api, &current, &body, author)).await?
@@ -349,6 +351,12 @@ pub async fn restore(
     PathId(id): PathId,
     JsonBody(request): JsonBody<RestoreInstance>,
 ) -> InstanceResult {
+    // Another instance may have been given its address since.
+    let _addresses = match api.instances.recycle_bin.get(id) {
+        Some(deleted) => claim_addresses(&api, id, &deleted.spec, None).await?,
+        None => None,
+    };
+
     let work = |instances: Arc<InstanceManager>| async move { instances.restore(id, request.name).await };
     Ok((StatusCode::ACCEPTED, Json(Box::pin(run_write(&api, work)).await?)))
 }

@@ -13,6 +13,7 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
 use super::instance_change::edit_hardware;
+use super::lan_networks::claim_addresses;
 use super::replication::run_detached;
 use crate::compute::manager::InstanceManager;
 
@@ -21,7 +22,11 @@ pub async fn set(
     PathId(id): PathId,
     changes: Changes<HardwareConfig>,
 ) -> InstanceResult {
-    let config = edit_hardware(&changes, Some(&api.instances.get(id).await?))?;
+    let current = api.instances.get(id).await?;
+    let config = edit_hardware(&changes, Some(&current))?;
+
+    let spec = current.spec.with_hardware_config(config.clone());
+    let _addresses = claim_addresses(&api, id, &spec, Some(&current)).await?;
 
     let work = |instances: Arc<InstanceManager>| async move { instances.set_hardware(id, config).await };
     Ok((StatusCode::OK, Json(Box::pin(run_write(&api, work)).await?)))

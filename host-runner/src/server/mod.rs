@@ -44,6 +44,7 @@ mod hosted_backups;
 mod instance_change;
 mod instance_register;
 mod labs;
+mod lan_networks;
 mod listener;
 mod live_migration;
 mod log;

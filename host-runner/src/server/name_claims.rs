@@ -2,7 +2,8 @@
 //!
 //! A request claims the name at the reachable host with the lowest ID, then looks for it among the instances of all hosts,
 //! and releases it once its own instance exists. Hosts that cannot reach each other can still give a name twice.
-//! Users, services, published names, backup jobs and targets are few, and a request [claims all of their kind](Namespace).
+//! Users, services, published names, fixed addresses, backup jobs and targets are few, and a request
+//! [claims all of their kind](Namespace).
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -201,6 +202,7 @@ pub enum Namespace {
     PublishedNames,
     BackupJobs,
     BackupTargets,
+    FixedAddresses,
 }
 
 /// While this exists, no other request to a reachable host gives out a name in the namespace.
@@ -218,6 +220,7 @@ impl Namespace {
             Self::PublishedNames => ("names", "published name"),
             Self::BackupJobs => ("backup-jobs", "backup job"),
             Self::BackupTargets => ("backup-targets", "backup target"),
+            Self::FixedAddresses => ("fixed-addresses", "fixed address"),
         };
         let claim = NameClaim {
             name: format!("{NAMESPACE_PREFIX}{kind}"),
@@ -240,8 +243,8 @@ impl Namespace {
         match self {
             Self::Services => Box::pin(api.cluster_network.fetch_services()).await,
             Self::BackupJobs | Self::BackupTargets => Box::pin(api.backups.fetch_jobs_and_targets()).await,
-            // The request before has sent its change to all peers.
-            Self::Users | Self::PublishedNames => {}
+            // The request before has sent its change to all peers. For addresses, the caller asks them.
+            Self::Users | Self::PublishedNames | Self::FixedAddresses => {}
         }
         Ok(held)
     }

@@ -13,6 +13,7 @@ use super::ApiState;
 use super::caller::Caller;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, QueryParams, RawBody, parse_canonical_uuid};
+use super::lan_networks::claim_addresses;
 use crate::vm_import::VmImportError;
 
 impl From<VmImportError> for ErrorResponse {
@@ -43,6 +44,11 @@ pub async fn start(
     PathId(id): PathId,
     JsonBody(request): JsonBody<StartImport>,
 ) -> Result<(StatusCode, Json<Task>), ErrorResponse> {
+    let _addresses = match &request.spec {
+        Some(spec) => claim_addresses(&api, id, spec, None).await?,
+        None => None,
+    };
+
     let caller = caller.resolve_user().await;
     let task = Box::pin(api.vm_imports.start(id, request, caller)).await?;
     Ok((StatusCode::ACCEPTED, Json(task)))

@@ -121,7 +121,7 @@ impl ReservedPorts {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Denial {
     #[error(
-        "add a LAN interface, connect one, or change its MAC address or VLANs, because it bypasses the firewall; ask an administrator"
+        "add a LAN interface, connect one, or change its network, addresses or VLANs, because it bypasses the firewall; ask an administrator"
     )]
     LanInterface,
     #[error(
@@ -197,7 +197,7 @@ fn check_hardware(spec: &InstanceSpec, granted: Option<&InstanceSpec>) -> Result
 /// Returns whether the NIC at `index` gets no more access to the LAN than it has in `granted`. NICs are
 /// compared by position, because the position determines the MAC address.
 fn is_lan_access_granted(spec: &InstanceSpec, granted: Option<&InstanceSpec>, index: usize) -> bool {
-    let lan_of = |spec: &InstanceSpec| spec.networks.get(index)?.lan;
+    let lan_of = |spec: &InstanceSpec| spec.networks.get(index)?.lan.clone();
     if lan_of(spec).is_none() {
         return true;
     }
@@ -379,6 +379,25 @@ mod tests {
             check("networks", lan, json!([{}, {"lan": {}}])),
             Err(Denial::LanInterface)
         );
+    }
+
+    #[test]
+    fn granted_nic_keeps_its_named_network_and_fixed_address() {
+        let on = |lan: Value| spec("networks", &json!([{"lan": lan}]));
+        let granted = on(json!({"network": "dmz"}));
+        assert_eq!(check_hardware(&granted, Some(&granted)), Ok(()));
+
+        let fixed = json!({"address": "192.0.2.7", "prefix_len": 24});
+        for lan in [
+            json!({}),
+            json!({"network": "office"}),
+            json!({"network": "dmz", "fixed_address": fixed}),
+        ] {
+            assert_eq!(
+                check_hardware(&on(lan), Some(&granted)),
+                Err(Denial::LanInterface)
+            );
+        }
     }
 
     #[test]

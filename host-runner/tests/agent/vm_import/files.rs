@@ -248,7 +248,7 @@ async fn admission_is_checked_before_anything_is_copied() {
         ErrorCode::MalformedRequest
     );
     let too_large = refusal(|spec| {
-        spec.hardware_mut().clear_identity();
+        spec.clear_identity();
         spec.disks[0].size_mib = Mib(15 << 20);
     });
     assert!(matches!(

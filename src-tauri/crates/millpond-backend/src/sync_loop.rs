@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::cluster::membership::{connected_memberships, is_connected, sync_cluster_config};
 use crate::cluster::pool_sync::SyncSchedule;
-use crate::cluster::{firewall, image_sources, ingress, notifications, relay};
+use crate::cluster::{firewall, image_sources, ingress, lan_networks, notifications, relay};
 use crate::storage::{backup_jobs, backups};
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(3);
@@ -73,6 +73,7 @@ async fn sync_shared_state(app: &App, schedule: &mut SyncSchedule) {
         firewall::sync_quietly(app, &context, &hosts).await;
         notifications::sync(app, &context, &hosts).await;
         image_sources::sync(app, &context, &hosts).await;
+        lan_networks::sync(app, &context, &hosts).await;
     }
 }
 

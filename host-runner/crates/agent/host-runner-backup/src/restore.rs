@@ -328,6 +328,12 @@ impl BackupManager {
 
         let manifest = parse_manifest(&contents.offer)?;
         check_kind_of_host(&self.instances, &manifest)?;
+        // A copy has no fixed address on a real network.
+        if restore.new_name.is_none() && restore.rehearsal.is_none() {
+            self.replication
+                .cluster_network()
+                .check_arriving_addresses(id, &manifest.spec)?;
+        }
         let name = self.claim_name(restore, &manifest.spec).await?;
         let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storages = self.choose_storages(restore, &contents.offer).await?;

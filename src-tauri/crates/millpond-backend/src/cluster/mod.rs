@@ -6,6 +6,7 @@ pub(crate) mod ha;
 pub(crate) mod history;
 pub(crate) mod image_sources;
 pub(crate) mod ingress;
+pub(crate) mod lan_networks;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod mesh;

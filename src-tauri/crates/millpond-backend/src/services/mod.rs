@@ -19,9 +19,7 @@ pub(crate) async fn create(
     service: Uuid,
     mut spec: ServiceSpec,
 ) -> Result<(), AppError> {
-    if let Some(hardware) = &mut spec.member.hardware {
-        hardware.clear_identity();
-    }
+    spec.member.clear_identity();
     let client = app.hosts().client(host)?;
     let request = SetService { generation: 1, spec };
     let result = client.set_service(context, service, &request).await;

@@ -45,9 +45,7 @@ pub(crate) async fn save(app: &App, title: &str, request: InstanceRequest) -> Re
     }
     let mut spec = request.spec;
     spec.name.clear();
-    if let Some(hardware) = &mut spec.hardware {
-        hardware.clear_identity();
-    }
+    spec.clear_identity();
     // Drop the login, so that each instance gets the keys of the user who creates it.
     spec.first_boot = spec.first_boot.map(|cloud_init| CloudInitSettings {
         user_data: cloud_init.user_data,

@@ -6,6 +6,7 @@ pub mod etcd;
 pub mod group_firewalls;
 pub mod images;
 pub mod instance_register;
+pub mod lan_networks;
 pub mod mesh;
 pub mod names;
 pub mod pem_repair;

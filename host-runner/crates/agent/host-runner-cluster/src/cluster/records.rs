@@ -12,6 +12,7 @@
 //! | `image-shares/NAME` | Which versions of an image all users may use |
 //! | `service-images/SERVICE` | The image versions of a service's current and previous revision |
 //! | `registries/NAME`, `proxy` | How hosts reach the sources of images |
+//! | `lan-networks/NAME` | The VLAN and the hosts' interfaces of a named LAN network |
 //! | `notifications/…` | The notification targets, the mail server and the heartbeat URL |
 //! | `reporters/HOST`, `outages/HOST`, `notices/DIGEST` | Which hosts can notify for the pool, and what one of them has reported |
 //! | `power/schedule`, `power/request`, `power/hosts/HOST` | The power schedule, the last request to wake or shut down hosts, and how each can be woken |
@@ -139,6 +140,7 @@ impl ReplicatedState for StoredRecords {
                     "domain/",
                     "image-names/",
                     "image-shares/",
+                    "lan-networks/",
                     "notifications/",
                     "power/schedule",
                     "registries/",

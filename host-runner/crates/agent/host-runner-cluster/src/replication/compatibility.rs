@@ -19,7 +19,8 @@ pub(super) fn check_arrival_keeps(arrival: &PoolArrival, record: &InstanceRecord
 }
 
 impl ReplicationManager {
-    /// Fails if the agent of a host in this pool is not supported, or would drop part of the instance.
+    /// Fails if the agent of a host in this pool is not supported or would drop part of the instance, or if the host
+    /// lacks one of its LAN networks.
     pub(super) fn check_host_keeps(
         &self,
         host: &HostInfo,
@@ -32,12 +33,12 @@ impl ReplicationManager {
             .active_migration()
             .is_some_and(|migration| migration.destination == host.id);
         let parts = parts_of_record(record, is_migration);
-        Ok(AgentTooOld::check(
-            &record.spec.name,
-            &parts,
-            &name,
-            host.revision(),
-        )?)
+        AgentTooOld::check(&record.spec.name, &parts, &name, host.revision())?;
+
+        let networks = host.lan_networks_for(&record.spec, &name);
+        networks
+            .map(drop)
+            .map_err(|error| ReplicationError::Refused(error.to_api()))
     }
 
     /// Fails if the agent behind `client` would drop part of the instance. Every transfer checks this, because the
@@ -66,6 +67,7 @@ impl ReplicationManager {
 /// Returns the parts of an instance that a supported agent may not know. A migration takes more than a replica.
 fn parts_of_record(record: &InstanceRecord, is_migration: bool) -> Vec<InstancePart> {
     let mut parts = parts_of_spec(&record.spec);
+    parts.extend(record.pending_spec().iter().flat_map(parts_of_spec));
 
     let has_recreated_snapshot = |snapshot: &SnapshotRecord| {
         snapshot.is_user_snapshot()

@@ -20,7 +20,6 @@ use super::{ReplicationError, ReplicationManager};
 use crate::compute::error::InstanceError;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::qemu::{MigrationSource, PhaseProgress};
-use crate::network::has_lan_nic;
 use crate::state::db::{InstanceRecord, MigrationState, Mirror};
 use crate::storage::disks::DiskFile;
 use crate::storage::rbd::CURRENT_LAYER;
@@ -102,7 +101,9 @@ async fn check_can_lend(peer: &Client, record: &InstanceRecord) -> Result<(), Re
 impl ReplicationManager {
     /// Returns why the guest could not keep using its LAN address on `destination`, if it has one.
     async fn lan_obstacle(&self, record: &InstanceRecord, destination: Uuid) -> Option<&'static str> {
-        let is_cut_off = has_lan_nic(record) && !self.mesh.is_on_same_lan(destination).await;
+        // A named network is the same LAN on every host that has it.
+        let is_on_default_lan = record.spec.lans().any(|lan| lan.network.is_none());
+        let is_cut_off = is_on_default_lan && !self.mesh.is_on_same_lan(destination).await;
         is_cut_off.then_some("the instance has a LAN address, and the destination is on another LAN")
     }
 

@@ -18,9 +18,7 @@ pub fn member_spec(service: &Service, name: String) -> InstanceSpec {
     let mut member = spec.member.clone();
     // The note describes the instance that the service was created from, not the members.
     (member.name, member.note) = (name, None);
-    if let Some(hardware) = &mut member.hardware {
-        hardware.clear_identity();
-    }
+    member.clear_identity();
     let placement = &mut member.placement;
     (placement.service, placement.revision) = (Some(service.id), service.revision);
     placement.keeps_data = spec.keeps_data;

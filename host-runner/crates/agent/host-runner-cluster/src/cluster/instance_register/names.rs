@@ -64,6 +64,7 @@ mod tests {
             is_disposable: false,
             created_at: Timestamp::default(),
             deleted_at: None,
+            lans: Vec::new(),
         };
         let register: Vec<_> = (1..).zip(instances).map(entry).collect();
         name_for_recovery(&register, Uuid::from_u128(1))

@@ -1,6 +1,6 @@
 //! When a host's report changes an entry of the register. Performs no I/O, and never reads the clock.
 
-use api::{InstanceSpec, OwnershipClaim, Presence, RegisteredInstance, Timestamp};
+use api::{InstanceSpec, LanNetwork, OwnershipClaim, Presence, RegisteredInstance, Timestamp};
 
 /// Orders the states of an entry. The epoch comes first, so nothing that a former owner reports can win.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +42,7 @@ pub struct Sighting {
     name: String,
     group: Option<String>,
     is_disposable: bool,
+    lans: Vec<LanNetwork>,
 }
 
 impl Sighting {
@@ -52,6 +53,7 @@ impl Sighting {
             name: spec.name.clone(),
             group: spec.placement.group.clone(),
             is_disposable: spec.placement.is_stateless_member() || api::is_throwaway(claim.instance),
+            lans: spec.lans().filter(|lan| !lan.is_plain()).cloned().collect(),
         }
     }
 
@@ -68,6 +70,7 @@ impl Sighting {
             is_disposable: self.is_disposable,
             created_at: self.claim.created_at,
             deleted_at: self.deleted_at,
+            lans: self.lans.clone(),
         }
     }
 }
@@ -164,6 +167,7 @@ pub(super) mod tests {
             name: "db".to_owned(),
             group: None,
             is_disposable: false,
+            lans: Vec::new(),
         }
     }
 

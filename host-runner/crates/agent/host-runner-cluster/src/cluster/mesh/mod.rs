@@ -22,6 +22,7 @@ mod ingress;
 mod isolated_networks;
 mod keys;
 mod lan;
+mod lan_networks;
 mod overruled;
 mod peer_api;
 mod peers;
@@ -144,7 +145,7 @@ impl ClusterNetwork {
                 network.addresses().update_for_peer(&pool, *peer, instances);
             }
         }
-        Ok(Self {
+        let cluster_network = Self {
             state_dir: paths.state_dir.clone(),
             fetch_marker: paths.runtime_dir.join("records-fetched"),
             announced_file,
@@ -166,7 +167,11 @@ impl ClusterNetwork {
             announcements: Announcements::default(),
             gossip: Gossip::default(),
             wake: Notify::new(),
-        })
+        };
+
+        // Before any instance starts.
+        cluster_network.assign_lan_networks();
+        Ok(cluster_network)
     }
 
     /// Sets whether pool networking is enabled. The cluster network depends on it.

@@ -59,10 +59,15 @@ impl ClusterNetwork {
                 .follow_pool(pool.id, pool.is_alone(self.host_info.current().id));
             followed.map_err(|error| error.to_api())?;
         }
-        if records.is_empty() {
-            return Ok(false);
-        }
-        self.records.merge(records).map_err(|error| error.to_api())
+
+        let merged = if records.is_empty() {
+            Ok(false)
+        } else {
+            self.records.merge(records)
+        };
+        // Records take effect even if they cannot be saved.
+        self.assign_lan_networks();
+        merged.map_err(|error| error.to_api())
     }
 
     /// Sends stored records to the peers, and returns whether every host on the cluster network now has them.

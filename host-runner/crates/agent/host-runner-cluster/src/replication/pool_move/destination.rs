@@ -161,6 +161,9 @@ impl ReplicationManager {
         let record = without_ties_to_pool(manifest).filter(|record| record.id == instance);
         let record = record.ok_or_else(invalid_manifest)?;
         check_transferable(&record)?;
+        self.mesh
+            .check_arriving_addresses(instance, &record.spec)
+            .map_err(ReplicationError::Refused)?;
 
         offer.instance =
             serde_json::to_value(InstanceManifest::from_record(&record)).map_err(|_| invalid_manifest())?;

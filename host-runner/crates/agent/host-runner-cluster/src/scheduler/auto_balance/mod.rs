@@ -238,11 +238,11 @@ fn host_loads(snapshots: &[HostSnapshot]) -> Vec<HostLoad> {
 fn automation_inventory(snapshots: &[HostSnapshot]) -> Inventory {
     let mut inventory = inventory(snapshots, |snapshot| !snapshot.host.portable);
     memory_relief::reserve_loans(&mut inventory, snapshots);
-    // An instance with a LAN NIC cannot migrate live if its destination is on another LAN, which only its own host can tell.
-    let has_lan_nic = |instance: &&Instance| instance.spec.networks.iter().any(|nic| nic.lan.is_some());
+    // An instance on the default route's LAN cannot migrate live to another LAN, which only its own host can tell.
+    let is_on_default_lan = |instance: &&Instance| instance.spec.lans().any(|lan| lan.network.is_none());
     let instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
     let on_lan: BTreeSet<Uuid> = instances
-        .filter(has_lan_nic)
+        .filter(is_on_default_lan)
         .map(|instance| instance.id)
         .collect();
     for instance in &mut inventory.instances {
