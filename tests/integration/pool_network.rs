@@ -2,6 +2,7 @@
 //! interfaces, and a host whose own firewall blocks them.
 
 mod host_networks;
+mod lan_networks;
 mod rehearsals;
 mod switched_nics;
 

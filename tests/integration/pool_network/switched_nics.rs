@@ -17,7 +17,7 @@ pub const ROUTER: &str = "198.19.7.254";
 const GUEST_LAN_ADDRESS: &str = "198.19.7.50";
 const MAC: &str = "bc:24:11:a3:da:b1";
 
-fn shell(host: &TestHost, script: &str) -> String {
+pub fn shell(host: &TestHost, script: &str) -> String {
     run(host.command("bash").args(["-ec", script])).unwrap_or_else(|err| panic!("{script}: {err}"))
 }
 

@@ -14,7 +14,7 @@ const TOPICS: [(&str, &str); 8] = [
     ("Services and apps", "service stack app container"),
     (
         "Hosts and the pool",
-        "setup host pool plan update ups pool-move doctor",
+        "setup host pool network plan update ups pool-move doctor",
     ),
     (
         "Availability and backups",

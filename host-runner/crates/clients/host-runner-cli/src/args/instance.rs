@@ -468,6 +468,9 @@ pub struct InstanceCreateArgs {
     #[command(flatten)]
     pub access: PortAccessArgs,
 
+    #[command(flatten)]
+    pub lan: super::LanArgs,
+
     /// Group to join; instances in the same group can reach each other
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,

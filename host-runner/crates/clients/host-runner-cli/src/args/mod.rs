@@ -30,6 +30,7 @@ mod lab;
 mod lesson;
 mod lost_instance;
 mod metrics;
+mod network;
 mod notifications;
 mod plan;
 mod pool;
@@ -123,6 +124,7 @@ pub use lab::{LabAssignArgs, LabCommand, LabNameArgs};
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use lost_instance::LostInstanceCommand;
 pub use metrics::MetricsArgs;
+pub use network::{LanArgs, NetworkCommand, NetworkSetArgs};
 pub use notifications::{HeartbeatArgs, MailServerArgs, NotificationAddressArgs, NotificationsCommand};
 pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
@@ -445,6 +447,12 @@ pub enum Command {
     Container {
         #[command(subcommand)]
         command: ContainerCommand,
+    },
+    /// Manage the pool's LAN networks, such as an office LAN and a DMZ
+    #[command(after_long_help = include_str!("topics/lan_networks.txt"))]
+    Network {
+        #[command(subcommand)]
+        command: NetworkCommand,
     },
     /// Manage the proxy through which the pool downloads images
     Proxy {

@@ -69,6 +69,7 @@ impl ExitStatus {
             | ErrorCode::InsufficientDisk
             | ErrorCode::TooManyVcpus
             | ErrorCode::PlacementRule
+            | ErrorCode::LanNetworkMissing
             | ErrorCode::QuotaExceeded
             | ErrorCode::DiskFull => Self::NoCapacity,
             ErrorCode::Unreachable

@@ -49,6 +49,7 @@ mod lost_instance;
 mod manual;
 mod metrics;
 mod name;
+mod network;
 mod output;
 mod plan;
 mod pool;
@@ -233,6 +234,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Update { command } => Box::pin(update::run(&cli.common, command)).await,
         Command::Container { command } => Box::pin(instance::container::run(&cli.common, command)).await,
         Command::Capacity { command } => Box::pin(capacity::run(&cli.common, command)).await,
+        Command::Network { command } => Box::pin(network::run(&cli.common, command)).await,
         Command::Proxy { command } => Box::pin(proxy::run(&cli.common, command)).await,
         Command::Registry { command } => Box::pin(registry::run(&cli.common, command)).await,
         Command::Ups { command } => Box::pin(ups::run(&cli.common, command)).await,

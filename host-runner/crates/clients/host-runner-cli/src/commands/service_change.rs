@@ -35,9 +35,7 @@ pub(super) async fn create(common: &CommonArgs, args: ServiceCreateArgs) -> Resu
     member.ports.clear();
     (member.udp_ports, member.note, member.description) = (None, None, None);
     member.placement = Placement::default();
-    if let Some(hardware) = &mut member.hardware {
-        hardware.clear_identity();
-    }
+    member.clear_identity();
     let scale = changed_scale(ServiceScale::of(1, 1), &args.scale);
     let spec = ServiceSpec {
         port: args.port,

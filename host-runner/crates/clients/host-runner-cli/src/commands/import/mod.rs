@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::client::ClientError;
 use api::{
     AfterImport, ApiError, ErrorCode, ImportEffect, ImportNote, ImportSource, ImportSourceKind, InstanceSpec,
-    LanNetwork, SourceServer, SourceVm, StartImport, Task, TaskState, VmFormat,
+    SourceServer, SourceVm, StartImport, Task, TaskState, VmFormat,
 };
 use pool_ops::imports::{Import, start_all};
 use uuid::Uuid;
@@ -225,7 +225,7 @@ fn adjusted_spec(vm: &SourceVm, args: &ImportStartArgs) -> Option<InstanceSpec> 
     }
     if let (Some(choice), Some(first)) = (args.network, spec.networks.first_mut()) {
         let is_lan = choice == ImportNetwork::Lan;
-        first.lan = is_lan.then(|| first.lan.unwrap_or(LanNetwork { vlan: None }));
+        first.lan = is_lan.then(|| first.lan.take().unwrap_or_default());
         if let Some(nic) = spec.hardware_mut().nics.first_mut() {
             nic.isolated_network = None;
             nic.trunk.retain(|_| is_lan);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api::{
     Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, DiskSpec, ErrorCode,
-    HostSnapshot, HypervisorRequest, Image, InstanceSpec, Mib, VIRTIO_WIN_IMAGE, WindowsSetup,
+    HostSnapshot, HypervisorRequest, Image, InstanceSpec, LanNetwork, Mib, VIRTIO_WIN_IMAGE, WindowsSetup,
 };
 use planner::placement::{Policy, PolicyName};
 use pool_ops::create::PlannedInstance;
@@ -151,6 +151,9 @@ pub(super) async fn build_spec(
         spec.disks = disks.map(DiskSpec::new).collect();
     }
     crate::commands::storage::assign(&mut spec.disks, args.storage.as_deref(), &args.disk_storages)?;
+    if let Some(lan) = args.lan.into_lan() {
+        put_on_lan(&mut spec, lan);
+    }
     if !args.ports.is_empty() {
         (spec.ports, spec.udp_ports) = (Vec::new(), None);
     }
@@ -190,6 +193,16 @@ pub(super) async fn build_spec(
         });
     }
     Ok(spec)
+}
+
+/// Puts the first NIC on a LAN. The instance keeps none on the pool network, through which a server in a DMZ would reach
+/// the hosts' own LAN.
+fn put_on_lan(spec: &mut InstanceSpec, lan: LanNetwork) {
+    if let Some(first) = spec.networks.first_mut() {
+        first.lan = Some(lan);
+    }
+    // Those of a template need a pool address.
+    (spec.ports, spec.udp_ports) = (Vec::new(), None);
 }
 
 fn default_memory(image: Option<&Image>, catalogue_image: Option<&CatalogueImage>) -> Mib {

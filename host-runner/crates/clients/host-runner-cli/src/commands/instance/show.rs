@@ -102,6 +102,10 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         row(&format!("DISK {index}"), value);
     }
     row("ADDRESSES", format_addresses(instance));
+    row(
+        "LAN",
+        spec.lans().map(describe_lan).collect::<Vec<_>>().join("; "),
+    );
     row("NETWORK", describe_disconnection(instance));
     row("GROUP", spec.placement.group.clone().unwrap_or_default());
     row("NOTE", spec.note.clone().unwrap_or_default());
@@ -164,6 +168,18 @@ fn describe_disconnection(instance: &Instance) -> String {
 
     let name = &instance.spec.name;
     format!("all NICs are disconnected; connect them with `millpondctl instance connect {name}`")
+}
+
+fn describe_lan(lan: &api::LanNetwork) -> String {
+    let mut parts = vec![lan.network.as_deref().unwrap_or(api::DEFAULT_LAN).to_owned()];
+    parts.extend(lan.vlan.map(|vlan| format!("VLAN {vlan}")));
+
+    if let Some(fixed) = &lan.fixed_address {
+        parts.push(format!("{}/{}", fixed.address, fixed.prefix_len));
+        parts.extend(fixed.gateway.map(|gateway| format!("gateway {gateway}")));
+        parts.extend(fixed.dns.iter().map(|server| format!("DNS {server}")));
+    }
+    parts.join(", ")
 }
 
 fn describe_snapshot(snapshot: &api::DiskSnapshot) -> String {
