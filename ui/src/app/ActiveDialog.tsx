@@ -39,6 +39,7 @@ const PowerDialog = onDemand(async () => (await import('../features/hosts/PowerD
 const AddImageDialog = onDemand(async () => (await import('../features/images/AddImageDialog')).AddImageDialog);
 const RegistryDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).RegistryDialog);
 const ProxyDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).ProxyDialog);
+const LanNetworkDialog = onDemand(async () => (await import('../features/network/LanNetworkDialog')).LanNetworkDialog);
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
 const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
@@ -300,6 +301,8 @@ function DialogOfKind() {
       return <AddImageDialog key={dialog.source} source={dialog.source} />;
     case 'registry':
       return <RegistryDialog stored={dialog.stored} takenNames={dialog.takenNames} />;
+    case 'lan_network':
+      return <LanNetworkDialog stored={dialog.stored} takenNames={dialog.takenNames} />;
     case 'proxy':
       return <ProxyDialog stored={dialog.stored} />;
     case 'import_source':

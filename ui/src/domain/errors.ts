@@ -69,6 +69,9 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   ceph_failed: [],
   mount_failed: ['source'],
   storage_in_use: ['storage', 'instances'],
+  lan_network_missing: ['network', 'machine'],
+  lan_network_in_use: ['network', 'instances'],
+  address_taken: ['address', 'name'],
   disk_move_failed: [],
   notification_failed: [],
   power_failed: [],
@@ -134,6 +137,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'key_not_kept',
   'key_not_enough',
   'slow_snapshot',
+  'virtual_ip',
   'witness',
   'witness_not_empty',
 ];

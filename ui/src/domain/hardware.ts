@@ -71,6 +71,10 @@ export function hasPoolNic(spec: WithNics): boolean {
   return listNics(spec).some((nic) => attachmentOf(nic) === 'pool');
 }
 
+function isOnPlainLan({ network: { lan } }: Nic): boolean {
+  return lan !== undefined && lan.network === undefined && lan.fixed_address === undefined;
+}
+
 /**
  * Whether the NICs are laid out as an access mode creates them: one on the pool network and at most a plain one on
  * the LAN. Only then can a change of the access mode add or remove a NIC without losing settings.
@@ -78,7 +82,7 @@ export function hasPoolNic(spec: WithNics): boolean {
 export function hasStandardNics(spec: WithNics): boolean {
   const [first, ...others] = listNics(spec);
   const bootsFromOther = spec.hardware?.boot_order?.some(({ kind, index }) => kind === 'nic' && index > 0) ?? false;
-  const areOthersPlain = others.length <= 1 && others.every((nic) => attachmentOf(nic) === 'lan') && (spec.hardware?.nics?.length ?? 0) <= 1;
+  const areOthersPlain = others.length <= 1 && others.every(isOnPlainLan) && (spec.hardware?.nics?.length ?? 0) <= 1;
   return (first === undefined || attachmentOf(first) === 'pool') && areOthersPlain && !bootsFromOther;
 }
 

@@ -7,9 +7,9 @@ import { NO_INSTANCES, type Pool } from './pool';
 /** A network and the instances attached to it. `vlan` is set for a tagged LAN interface. */
 export interface Network {
   readonly id: string;
-  readonly kind: 'pool' | 'user' | 'lan' | 'isolated';
+  readonly kind: 'pool' | 'user' | 'lan' | 'named' | 'isolated';
   readonly vlan: number | undefined;
-  /** Name of an isolated network. */
+  /** Name of a named LAN network or an isolated one. */
   readonly name?: string;
   readonly instances: readonly Instance[];
 }
@@ -32,9 +32,28 @@ function isOnPoolNetwork({ host, instance }: { host: PoolHost; instance: Instanc
   return instance.address !== undefined || (host.host?.network === 'pool' && instance.state !== 'running');
 }
 
-/** The VLANs that an instance's LAN NICs are in, tagged or not. Undefined stands for the host's own network. */
+/** The VLANs that an instance's NICs are in on the default route's LAN, tagged or not. Undefined stands for the host's own network. */
 function listVlans({ spec }: Instance): readonly (number | undefined)[] {
-  return listNics(spec).flatMap(({ network: { lan }, settings: { trunk = [] } }) => (lan ? [lan.vlan, ...trunk] : []));
+  return listNics(spec).flatMap(({ network: { lan }, settings: { trunk = [] } }) => (lan && lan.network === undefined ? [lan.vlan, ...trunk] : []));
+}
+
+function listNamedNetworks(pool: PoolInstances): readonly Network[] {
+  const instances = listPlaced(pool).map(({ instance }) => instance);
+  const namesOf = ({ spec }: Instance) => spec.networks.flatMap(({ lan }) => lan?.network ?? []);
+
+  return [...new Set(instances.flatMap(namesOf))].sort().map((name) => ({
+    id: `named/${name}`,
+    kind: 'named',
+    vlan: undefined,
+    name,
+    instances: instances.filter((instance) => namesOf(instance).includes(name)),
+  }));
+}
+
+/** The names of the LAN networks that at least one host has. */
+export function listLanNetworkNames(hosts: Iterable<PoolHost>): readonly string[] {
+  const networks = [...hosts].flatMap(({ host }) => host?.hardware?.lan_networks ?? []);
+  return [...new Set(networks.map(({ name }) => name))].sort();
 }
 
 /** An isolated network is private to a firewall group, so equal names in two groups are two networks. */
@@ -53,7 +72,7 @@ export function listIsolatedNetworkNames(pool: PoolInstances): readonly string[]
   return [...new Set(listIsolatedNetworks(pool).flatMap(({ name }) => name ?? []))];
 }
 
-/** The networks that have instances: the pool network, user-mode networking, the hosts' LAN, its VLANs, then isolated ones. */
+/** The networks that have instances: the pool network, user-mode networking, the hosts' LAN, its VLANs, then named and isolated ones. */
 export function listNetworks(pool: PoolInstances): readonly Network[] {
   const placed = listPlaced(pool).filter(({ instance }) => instance.spec.networks.length > 0);
   const network = (kind: Network['kind'], members: typeof placed, vlan?: number): Network => ({
@@ -72,6 +91,7 @@ export function listNetworks(pool: PoolInstances): readonly Network[] {
     ),
     network('lan', bridgedTo(undefined)),
     ...[...vlans].sort((a, b) => a - b).map((vlan) => network('lan', bridgedTo(vlan), vlan)),
+    ...listNamedNetworks(pool),
     ...listIsolatedNetworks(pool),
   ].filter(({ instances }) => instances.length > 0);
 }

@@ -15,6 +15,7 @@ import type {
   InstanceAction,
   InstanceRequest,
   LostInstance,
+  NamedLanNetwork,
   NamedProject,
   OffsiteCopy,
   PhysicalDisk,
@@ -117,6 +118,7 @@ export type OpenDialog =
   | { readonly kind: 'add_image'; readonly source: string }
   /** Edit a container registry, or without `stored` add one. `takenNames` are those of the others. */
   | { readonly kind: 'registry'; readonly stored: Registry | undefined; readonly takenNames: readonly string[] }
+  | { readonly kind: 'lan_network'; readonly stored: NamedLanNetwork | undefined; readonly takenNames: readonly string[] }
   | { readonly kind: 'proxy'; readonly stored: ProxySettings | undefined }
   /** Save an instance's first disk as an image, from its current state or from a snapshot. */
   | { readonly kind: 'save_image'; readonly id: string; readonly snapshot: string | undefined }

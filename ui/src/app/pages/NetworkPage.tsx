@@ -3,6 +3,7 @@ import { GroupRulesCard } from '../../features/firewall/GroupRulesCard';
 import { GatewaysCard } from '../../features/ingress/GatewayCards';
 import { NamesCard } from '../../features/names/NamesCard';
 import { ExposuresCard } from '../../features/network/ExposuresCard';
+import { LanNetworksCard } from '../../features/network/LanNetworksCard';
 import { FirewallGroupsCard, NetworksCard } from '../../features/network/MembershipCards';
 import { NetworkTiles } from '../../features/network/NetworkTiles';
 import { VirtualIpCard } from '../../features/virtual-ip/VirtualIpCard';
@@ -35,6 +36,7 @@ export function NetworkPage() {
         main={
           <>
             <ClusterNetworkCard pool={pool} />
+            <LanNetworksCard pool={pool} />
             <NetworksCard pool={pool} />
           </>
         }

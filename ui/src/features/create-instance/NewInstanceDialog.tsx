@@ -4,6 +4,7 @@ import { useEffect, useMemo, useState } from 'react';
 
 import type { InstanceRequest, DefaultLogin, PoolHost, PlacementPreview, Template } from '../../api/generated/contract';
 import { ContainerFields } from '../../components/ContainerFields';
+import { LanFields } from '../../components/LanFields';
 import { RoomInOtherPool } from '../../components/RoomInOtherPool';
 import { StorageSelect } from '../../components/StorageSelect';
 import { guaranteedMib } from '../../domain/elastic';
@@ -14,7 +15,7 @@ import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
 import { compareScores } from '../../domain/placementScore';
 import { createHostNamer } from '../../domain/displayNames';
 import { listGroups, instanceNamesInUse } from '../../domain/pool';
-import { availableAccessModes, describeAccessMode, ACCESS_MODES, portsLabelKey } from '../../domain/ports';
+import { describeAccessMode, ACCESS_MODES, portsLabelKey } from '../../domain/ports';
 import { uuidV7 } from '../../domain/uuid';
 import { placementFitOf, defaultHostFor, describePlacementResult, formatVerdict, listDataNotes } from '../../domain/placement';
 import { useI18n } from '../../i18n/useI18n';
@@ -27,6 +28,8 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 import { DownloadImageButton } from './DownloadImageButton';
 import {
   CONTAINER_OPTION,
+  LAN_ONLY,
+  listAudiences,
   resolveImage,
   usesCloudInit,
   listImageOptions,
@@ -97,8 +100,10 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
   const startedCount = session.pool((state) => ids.filter((id) => state.pool.places.has(id)).length);
   const close = useCloseDialog();
   const refusalCount = preview?.verdicts.find((result) => result.machine === selectedHostId)?.refusals.length ?? 0;
+  const isLanOnly = form.audience === LAN_ONLY;
+  const sharedAddressProblem = isLanOnly && requestedCount > 1 && form.lan.address.trim() !== '' ? i18n.t('lan.address.shared') : undefined;
   const canSubmit = isBulk
-    ? batch !== undefined && batchPreview?.outcome === 'places'
+    ? batch !== undefined && sharedAddressProblem === undefined && batchPreview?.outcome === 'places'
     : request !== undefined && refusalCount === 0 && (selectedHostId !== null || preview === undefined || bestHostId !== null);
 
   const hasCloudInit = usesCloudInit(image);
@@ -110,7 +115,7 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
     session.platform.call('default_login_get', {}).then(prefillLogin, () => undefined);
   }, [session, hasCloudInit]);
 
-  const setField = (field: Exclude<keyof InstanceForm, 'container'>) => (value: string) => setForm((current) => ({ ...current, [field]: value }));
+  const setField = (field: Exclude<keyof InstanceForm, 'container' | 'lan'>) => (value: string) => setForm((current) => ({ ...current, [field]: value }));
   const fieldError = (field: keyof InstanceForm) => {
     const message = validateField(field, form, image);
     return message && i18n.format(message);
@@ -134,20 +139,29 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
   const accessMode = ACCESS_MODES.find((option) => option === form.audience) ?? 'me';
   const accessFields = (
     <>
-      <Field
-        label={i18n.t(portsLabelKey(accessMode))}
-        value={form.ports}
-        onValue={setField('ports')}
-        problem={fieldError('ports')}
-        hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)}
-      />
+      {!isLanOnly && (
+        <Field
+          label={i18n.t(portsLabelKey(accessMode))}
+          value={form.ports}
+          onValue={setField('ports')}
+          problem={fieldError('ports')}
+          hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)}
+        />
+      )}
       <Select
         label={i18n.t('start.audience')}
         value={form.audience}
         onValue={setField('audience')}
-        options={availableAccessModes(template?.spec).map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
-        hint={i18n.format(describeAccessMode(accessMode, virtualIp))}
+        options={listAudiences(template?.spec, session.supports('networks')).map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
+        hint={isLanOnly ? i18n.t('start.audience.lan_only.hint') : i18n.format(describeAccessMode(accessMode, virtualIp))}
       />
+      {isLanOnly && (
+        <LanFields
+          input={form.lan}
+          onChange={(changes) => setForm((current) => ({ ...current, lan: { ...current.lan, ...changes } }))}
+          addressProblem={sharedAddressProblem}
+        />
+      )}
     </>
   );
   return (
@@ -162,7 +176,7 @@ export function NewInstanceDialog({ template, initialImage, initialHost }: NewIn
         disabledReason:
           canSubmit || isStarting
             ? undefined
-            : !request || exceedsLimit
+            : !request || exceedsLimit || sharedAddressProblem !== undefined
               ? i18n.t('start.template.not_yet')
               : i18n.t(count === 0 ? 'start.names.none' : isBulk ? 'start.bulk.none' : 'map.auto_place.none', { count }),
       }}

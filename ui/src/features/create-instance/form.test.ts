@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Image } from '../../api/generated/contract';
 import { SCENES, TINY as TINY_TEMPLATE } from '../../platform/testing/scenes';
 import { accessModeOf, networksForAccessMode, portsForAccessMode, parsePortForwards } from '../../domain/ports';
-import { listImageOptions, initialForm, namePrefixForImage, validateField, buildRequest, withImage, type InstanceForm } from './form';
+import { LAN_ONLY, listImageOptions, initialForm, namePrefixForImage, validateField, buildRequest, withImage, type InstanceForm } from './form';
 
 const makeImage = (name: string, memory: number, disk: number): Image => ({
   name,
@@ -30,6 +30,17 @@ describe('new instance form', () => {
     const form = initialForm(undefined, images);
     expect(form).toMatchObject({ memory: '2048', disk: '32768', ports: '22' });
     expect(buildRequest({ ...form, user: 'ada' }, undefined, images[0])?.spec.first_boot).toBeUndefined();
+  });
+
+  it('puts an instance with a fixed address on its LAN network alone', () => {
+    const initial = initialForm(undefined, [TINY]);
+    const lan = { ...initial.lan, lanNetwork: 'dmz', address: '192.0.2.7/24', gateway: '192.0.2.1' };
+    const form = { ...initial, ports: '80', audience: LAN_ONLY, lan };
+
+    const spec = buildRequest(form, undefined, TINY)?.spec;
+    expect(spec?.networks).toEqual([{ lan: { network: 'dmz', fixed_address: { address: '192.0.2.7', prefix_len: 24, gateway: '192.0.2.1' } } }]);
+    expect(spec?.ports).toEqual([]);
+    expect(buildRequest({ ...form, lan: { ...lan, address: '192.0.2.7' } }, undefined, TINY)).toBeUndefined();
   });
 
   it('gives a custom bootable image enough memory by default', () => {

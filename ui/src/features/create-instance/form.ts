@@ -21,14 +21,15 @@ import {
   validateContainerForm,
   type ContainerForm,
 } from '../../domain/containers';
-import { hasPoolNic, isCustomized } from '../../domain/hardware';
+import { hasPoolNic, hasStandardNics, isCustomized } from '../../domain/hardware';
 import { listUsableImages } from '../../domain/images';
 import { toInstanceName } from '../../domain/instanceNames';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
+import { toLan, toLanInput, validateLan, type LanInput } from '../../domain/lanForm';
 import { containsOnlyPublicKeys, parsePublicKeys } from '../../domain/sshKeys';
 import type { Message } from '../../domain/message';
 import { isInstanceName } from '../../domain/displayNames';
-import { accessModeOf, networksForAccessMode, portsForAccessMode, parsePortForwards, formatPortForward } from '../../domain/ports';
+import { accessModeOf, availableAccessModes, networksForAccessMode, portsForAccessMode, parsePortForwards, formatPortForward } from '../../domain/ports';
 import { parseSizeMib, parseInteger } from '../../domain/userInput';
 import { buildHardware, suggestOs, toGuestOsFields, validateWindowsField, type GuestOsFields } from './guestOs';
 import { toInstallFields, installOptionsFor, buildUserData, validateUserData, type InstallFields } from './userData';
@@ -47,6 +48,9 @@ interface ImageDefaults {
   /** In the syntax of the ports field. */
   readonly ports: string;
 }
+
+/** The first NIC is on a LAN. The instance has none on the pool network, through which it could leave a DMZ. */
+export const LAN_ONLY = 'lan_only';
 
 /** Raw field values, as entered. */
 export interface InstanceForm extends InstallFields, GuestOsFields {
@@ -68,8 +72,10 @@ export interface InstanceForm extends InstallFields, GuestOsFields {
   readonly count: string;
   /** TCP ports to forward. */
   readonly ports: string;
-  /** Network access: who can reach the ports. */
+  /** Network access: who can reach the ports, or `LAN_ONLY`. */
   readonly audience: string;
+  /** Used if `audience` is `LAN_ONLY`. */
+  readonly lan: LanInput;
   /** Instance group; empty for none. */
   readonly group: string;
   /** User to create at first boot; empty to use the image's built-in users. */
@@ -117,7 +123,8 @@ export function initialForm(template: Template | undefined, images: readonly Ima
     networkSpeed: formatLimit(spec?.networks[0]?.limit?.mbit_per_second),
     count: '1',
     ports: formatPorts(spec),
-    audience: spec ? accessModeOf(spec) : 'me',
+    audience: spec?.networks[0]?.lan ? LAN_ONLY : spec ? accessModeOf(spec) : 'me',
+    lan: toLanInput(spec?.networks[0]?.lan),
     group: spec?.placement?.group ?? '',
     user: '',
     sshKeys: '',
@@ -131,6 +138,14 @@ export function initialForm(template: Template | undefined, images: readonly Ima
   }
   const initialImage = images.find(({ name }) => name === option) ?? images[0];
   return withImage(form, initialImage?.name ?? '', images);
+}
+
+/** The choices of network access. Only a first NIC on the pool network can be moved to a LAN. */
+export function listAudiences(spec: Template['spec'] | undefined, supportsLans: boolean) {
+  if (spec?.networks[0]?.lan) return [LAN_ONLY] as const;
+
+  const modes = availableAccessModes(spec);
+  return supportsLans && (!spec || hasPoolNic(spec)) ? ([...modes, LAN_ONLY] as const) : modes;
 }
 
 /**
@@ -289,7 +304,10 @@ export function validateField(field: keyof InstanceForm, form: InstanceForm, ima
       return validateUserData(form);
     case 'sshKeys':
       return form.user === '' || containsOnlyPublicKeys(form.sshKeys) ? undefined : { key: 'start.keys.bad' };
+    case 'lan':
+      return form.audience === LAN_ONLY ? validateLan(form.lan) : undefined;
     case 'ports':
+      if (form.audience === LAN_ONLY) return undefined;
       return parsePortForwards(form.ports) ? undefined : { key: 'start.ports.bad', values: { max: SPEC_BOUNDS.ports.max } };
     default: {
       if (OPTIONAL_FIELDS.includes(field) && form[field] === '') return undefined;
@@ -317,8 +335,9 @@ export function buildRequest(form: InstanceForm, template: Template | undefined,
     ...(form.storage !== '' && { storage: form.storage }),
     ...buildLimit({ requests_per_second: firstDisk?.limit?.requests_per_second, mib_per_second: limitValue('diskSpeed') }),
   };
+  const isLanOnly = form.audience === LAN_ONLY;
   const network = {
-    ...(firstNetwork?.lan && { lan: firstNetwork.lan }),
+    ...(isLanOnly && { lan: toLan(form.lan) }),
     ...buildLimit({ frames_per_second: firstNetwork?.limit?.frames_per_second, mbit_per_second: limitValue('networkSpeed') }),
   };
   const hardware = buildHardware(form, { image: form.image, vcpus: numberValue('vcpus'), isInstaller: image?.is_installer === true }, template?.spec);
@@ -327,19 +346,22 @@ export function buildRequest(form: InstanceForm, template: Template | undefined,
   delete baseSpec.first_boot;
   delete baseSpec.hardware;
   delete baseSpec.container;
+  if (isLanOnly) delete baseSpec.udp_ports;
+  // A second NIC that only served the template's LAN access is superfluous on a LAN.
+  const keptNetworks = isLanOnly && template && hasStandardNics(template.spec) ? [] : otherNetworks;
   return {
     name_prefix: template?.name_prefix ?? namePrefixForImage(resolveImage(form)),
     spec: {
       ...baseSpec,
       engine: HYPERVISOR_OPTIONS.find((engine) => engine === form.engine) ?? 'auto',
-      ports: portsForAccessMode(form.audience, parsePortForwards(form.ports) ?? [], template?.spec),
+      ports: isLanOnly ? [] : portsForAccessMode(form.audience, parsePortForwards(form.ports) ?? [], template?.spec),
       name: resolveName(form),
       image: resolveImage(form),
       ...(form.image === ANY_CONTAINER_IMAGE && { container: buildContainerSettings(form.container, template?.spec.container) }),
       vcpus: numberValue('vcpus'),
       memory_mib: numberValue('memory'),
       disks: disk.size_mib > 0 ? [disk, ...otherDisks] : [],
-      networks: networksForAccessMode(form.audience, { networks: [network, ...otherNetworks], hardware }),
+      networks: networksForAccessMode(form.audience, { networks: [network, ...keptNetworks], hardware }),
       ...(isCustomized(hardware) && { hardware }),
       ...(form.group !== (baseSpec.placement?.group ?? '') && {
         placement: { ...DEFAULT_PLACEMENT, ...baseSpec.placement, group: form.group === '' ? null : form.group },

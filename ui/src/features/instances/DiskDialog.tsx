@@ -3,7 +3,7 @@ import { useState } from 'react';
 import { StorageSelect } from '../../components/StorageSelect';
 import { useI18n } from '../../i18n/useI18n';
 import { Field } from '../../primitives/Field';
-import { isWithin } from './bounds';
+import { isWithin } from '../../domain/bounds';
 import { ChangeDialog } from './ChangeDialog';
 import { diskSizeBounds, diskUpdate, formatDiskSize, NEW_DISK_DEFAULT_MIB, parseDiskSize } from './diskForm';
 import { useInstance, type InstanceProps } from './useInstance';

@@ -1,8 +1,8 @@
 // Form model for adding a disk or growing one.
 
 import { SPEC_BOUNDS, type Bounds, type InstanceSpec, type InstanceUpdate, type Mib } from '../../api/generated/contract';
+import { isWithin } from '../../domain/bounds';
 import { parseSizeMib } from '../../domain/userInput';
-import { isWithin } from './bounds';
 
 const MIB_PER_GIB = 1024;
 

@@ -1,6 +1,7 @@
 // Form model for editing an instance: validation, and conversion to an update request.
 
 import { SPEC_BOUNDS, type InstanceUpdate, type InstanceSpec, type NetworkSpec } from '../../api/generated/contract';
+import { isWithin, validateInteger, VLAN_BOUNDS } from '../../domain/bounds';
 import { hasStandardNics, isCustomized } from '../../domain/hardware';
 import { limitsNetwork } from '../../domain/limits';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
@@ -9,7 +10,6 @@ import type { Message } from '../../domain/message';
 import { isInstanceName } from '../../domain/displayNames';
 import { accessModeOf, networksForAccessMode, portsForAccessMode } from '../../domain/ports';
 import { parseSizeMib, parseInteger } from '../../domain/userInput';
-import { isWithin, validateInteger, VLAN_BOUNDS } from './bounds';
 
 /** The longest note that a host accepts. */
 const NOTE_CHARS_MAX = 100;

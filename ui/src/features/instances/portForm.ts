@@ -1,10 +1,10 @@
 // Form model for adding or editing one port forward.
 
 import { SPEC_BOUNDS, type Bounds, type Instance, type PoolHost, type PortForwardSpec } from '../../api/generated/contract';
+import { validateInteger } from '../../domain/bounds';
 import type { Message } from '../../domain/message';
 import { accessFor, audienceOfPort, editPortsDisabledReason, forwardsOf, type Audience, type Transport } from '../../domain/ports';
 import { parseInteger } from '../../domain/userInput';
-import { validateInteger } from './bounds';
 
 const PORT_BOUNDS: Bounds = { min: 1, max: 65_535 };
 

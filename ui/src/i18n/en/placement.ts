@@ -53,6 +53,7 @@ export const placement = {
   'refusal.feature.secure_boot': 'needs Secure Boot firmware: install ovmf on {{host}}',
   'refusal.feature.tpm': 'needs a TPM: install swtpm on {{host}}',
   'refusal.feature.cpu_model': 'needs the CPU model {{name}}, which {{host}} does not support',
+  'refusal.feature.lan_network': '{{host}} is not on the LAN network {{name}}',
   'refusal.feature.shared_folder': '{{host}} has no shared folder {{name}}',
   'refusal.device_missing': '{{host}} has no device {{device}} that can be passed through',
   'refusal.insufficient_devices': 'needs {{needed}} × {{device}}, {{host}} has {{free}} of {{total}} free',

@@ -55,6 +55,8 @@ export const start = {
   'start.audience.network': 'LAN: forwarded ports, except SSH',
   'start.audience.network_ssh': 'LAN: forwarded ports, including SSH',
   'start.audience.network_ssh.hint': 'Clients connect to the host’s address, with SSH on a separate port.',
+  'start.audience.lan_only': 'LAN only: on a network of your choice, with an optional fixed address',
+  'start.audience.lan_only.hint': 'All ports are open on that network. The instance has no pool address and no port forwards.',
   'start.audience.lan': 'LAN: all ports, at its own LAN address',
   'start.audience.lan.hint':
     'The LAN’s router assigns the address; the host needs a wired connection. Migration may then require a restart. If no address appears, enable DHCP on the guest’s second network interface.',

@@ -54,6 +54,7 @@ export const placement: InWords<typeof english> = {
   'refusal.feature.secure_boot': '需要安全启动固件，请在 {{host}} 上安装 ovmf',
   'refusal.feature.tpm': '需要 TPM，请在 {{host}} 上安装 swtpm',
   'refusal.feature.cpu_model': '需要 CPU 型号 {{name}}，但 {{host}} 不支持',
+  'refusal.feature.lan_network': '{{host}} 未接入局域网 {{name}}',
   'refusal.feature.shared_folder': '{{host}} 没有共享文件夹 {{name}}',
   'refusal.device_missing': '{{host}} 没有可直通的设备 {{device}}',
   'refusal.insufficient_devices': '需要 {{needed}} 个 {{device}}，{{host}} 的 {{total}} 个中仅剩 {{free}} 个',

@@ -58,6 +58,8 @@ export const start: InWords<typeof english> = {
   'start.audience.network': '局域网：已转发的端口，不含 SSH',
   'start.audience.network_ssh': '局域网：已转发的端口，含 SSH',
   'start.audience.network_ssh.hint': '客户端通过主机地址连接，SSH 使用单独的端口。',
+  'start.audience.lan_only': '仅局域网：接入所选网络，可设置固定地址',
+  'start.audience.lan_only.hint': '该网络可访问实例的所有端口。实例没有资源池地址，也没有端口转发。',
   'start.audience.lan': '局域网：所有端口，使用独立的局域网地址',
   'start.audience.lan.hint': '地址由局域网路由器分配，主机需使用有线连接。此后迁移可能需要重启。如果未显示地址，请在客户机的第二块网卡上启用 DHCP。',
   'start.ports.bad': '最多可输入 {{max}} 个不重复的端口，例如 80 或 8080:80。',

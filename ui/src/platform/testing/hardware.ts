@@ -126,14 +126,20 @@ function listDevices(gpuUser: string | null): HostDevice[] {
 }
 
 /**
- * Gives the instances `desktop` and `router` custom hardware, and the first host CDs, devices and a shared folder.
+ * Gives the instances `desktop` and `router` custom hardware, and the first host CDs, devices, a shared folder and a LAN network.
  * The second host lacks Secure Boot and a TPM.
  */
 export function withVariedHardware(pool: PoolSnapshot): PoolSnapshot {
   const desktop = pool.instances.find(({ instance }) => instance.spec.name === 'desktop')?.instance.id ?? null;
   const support: readonly HardwareSupport[] = [
-    { ...FULL_SUPPORT, devices: listDevices(desktop), shared_folders: [{ name: 'media', path: '/srv/media' }] },
-    { ...FULL_SUPPORT, firmware: ['bios'], tpm: false },
+    {
+      ...FULL_SUPPORT,
+      devices: listDevices(desktop),
+      shared_folders: [{ name: 'media', path: '/srv/media' }],
+      lan_interfaces: ['bond0', 'eno1', 'eno2'],
+      lan_networks: [{ name: 'dmz', interface: 'eno2', vlan: 20 }],
+    },
+    { ...FULL_SUPPORT, firmware: ['bios'], tpm: false, lan_interfaces: ['eno1'] },
   ];
   const machines = pool.machines.map((host, index): PoolHost => {
     const [image] = host.images;

@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { LanFields } from '../../../components/LanFields';
 import { NIC_ATTACHMENTS } from '../../../domain/hardware';
 import { listIsolatedNetworkNames } from '../../../domain/networks';
 import { useI18n } from '../../../i18n/useI18n';
@@ -34,7 +35,7 @@ export function NicEditor(props: PartFormProps) {
       />
       {attachment === 'lan' && (
         <>
-          <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />
+          <LanFields input={input} onChange={(changes) => setInput({ ...input, ...changes })} />
           <Field label={i18n.t('hardware.trunk')} {...bind('trunk')} hint={i18n.t('hardware.trunk.hint')} />
         </>
       )}

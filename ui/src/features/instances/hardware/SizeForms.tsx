@@ -3,12 +3,12 @@
 import { useState } from 'react';
 
 import { SPEC_BOUNDS } from '../../../api/generated/contract';
+import { isWithin, validateInteger } from '../../../domain/bounds';
 import { GUARANTEED_MIN_MIB, HOTPLUG_LIMITS, isLiveResize } from '../../../domain/elastic';
 import { currentHardware } from '../../../domain/hardware';
 import { parseInteger, parseSizeMib } from '../../../domain/userInput';
 import { useI18n } from '../../../i18n/useI18n';
 import { Checkbox, Field } from '../../../primitives/Field';
-import { isWithin, validateInteger } from '../bounds';
 import { withHardware } from './edits';
 import { HardwareForm, type PartFormProps } from './HardwareForm';
 

@@ -1,11 +1,12 @@
 // Form model for a NIC: its network, model and MAC address.
 
 import type { HardwareConfig, NicModel } from '../../../api/generated/contract';
+import { isWithin, VLAN_BOUNDS } from '../../../domain/bounds';
 import { isInstanceName } from '../../../domain/displayNames';
 import { attachmentOf, listNics, type Nic } from '../../../domain/hardware';
+import { toLan, toLanInput, validateLanField, type LanInput } from '../../../domain/lanForm';
 import type { Message } from '../../../domain/message';
 import { parseInteger } from '../../../domain/userInput';
-import { isWithin, validateInteger, VLAN_BOUNDS } from '../bounds';
 import { macOf, nonEmpty, patch, withEntry, withNics, type HardwareContext } from './edits';
 
 export const NIC_MODELS: readonly NicModel[] = ['virtio', 'e1000e', 'e1000', 'vmxnet3', 'rtl8139'];
@@ -15,9 +16,8 @@ const TRUNK_VLANS_MAX = 64;
 const NEW_NIC: Nic = { network: { lan: {} }, settings: {} };
 
 /** The fields, as entered. Empty means the default. */
-export interface NicInput {
+export interface NicInput extends LanInput {
   readonly attachment: string;
-  readonly vlan: string;
   readonly trunk: string;
   readonly isolatedNetwork: string;
   readonly model: string;
@@ -27,7 +27,7 @@ export interface NicInput {
 export function nicInput(config: HardwareConfig, index: number): NicInput {
   const nic = listNics(config)[index] ?? NEW_NIC;
   const { trunk = [], isolated_network: isolatedNetwork = '', model = '', mac = '' } = nic.settings;
-  return { attachment: attachmentOf(nic), vlan: String(nic.network.lan?.vlan ?? ''), trunk: formatVlans(trunk), isolatedNetwork, model, mac };
+  return { attachment: attachmentOf(nic), ...toLanInput(nic.network.lan), trunk: formatVlans(trunk), isolatedNetwork, model, mac };
 }
 
 /** Formats VLAN IDs in the syntax that `parseVlans` accepts, with three or more consecutive ones as a range. */
@@ -69,13 +69,17 @@ export function validateNicField({ instance, config }: HardwareContext, index: n
   switch (field) {
     case 'attachment':
       return input.attachment === 'pool' && index > 0 ? { key: 'hardware.attachment.pool.first' } : undefined;
+    case 'lanNetwork':
     case 'vlan':
-      return input.attachment !== 'lan' || input.vlan.trim() === '' ? undefined : validateInteger(input.vlan, VLAN_BOUNDS);
+    case 'address':
+    case 'gateway':
+    case 'dns':
+      return input.attachment === 'lan' ? validateLanField(input, field) : undefined;
     case 'trunk': {
       if (input.attachment !== 'lan') return undefined;
       const trunk = parseVlans(input.trunk);
       if (!trunk) return { key: 'hardware.trunk.bad', values: { ...VLAN_BOUNDS, limit: TRUNK_VLANS_MAX } };
-      return trunk.some((vlan) => vlan === parseInteger(input.vlan)) ? { key: 'hardware.trunk.own' } : undefined;
+      return trunk.some((vlan) => vlan === toLan(input).vlan) ? { key: 'hardware.trunk.own' } : undefined;
     }
     case 'isolatedNetwork':
       return input.attachment !== 'isolated' || isInstanceName(input.isolatedNetwork) ? undefined : { key: 'hardware.isolated.bad' };
@@ -97,7 +101,7 @@ export function applyNic(context: HardwareContext, index: number, input: NicInpu
   const { network, settings } = nics[index] ?? NEW_NIC;
   const isLan = input.attachment === 'lan';
   const nic: Nic = {
-    network: patch(network, { lan: isLan ? patch(network.lan ?? {}, { vlan: parseInteger(input.vlan) }) : undefined }),
+    network: patch(network, { lan: isLan ? toLan(input) : undefined }),
     settings: patch(settings, {
       model: NIC_MODELS.find((model) => model === input.model),
       mac: parseMac(input.mac),

@@ -1,9 +1,9 @@
 // Form model for the processor: vCPU count, topology and CPU model.
 
 import { SPEC_BOUNDS, type HardwareConfig } from '../../../api/generated/contract';
+import { validateInteger } from '../../../domain/bounds';
 import type { Message } from '../../../domain/message';
 import { parseInteger } from '../../../domain/userInput';
-import { validateInteger } from '../bounds';
 import { withHardware, type HardwareContext } from './edits';
 
 /** The fields, as entered. */

@@ -5,6 +5,7 @@ import { createHostNamer } from '../../../domain/displayNames';
 import { guaranteedMib } from '../../../domain/elastic';
 import { formatMib } from '../../../domain/format';
 import { attachmentOf, currentHardware, listCdDrives, listNics, type HardwareTarget, type ListPart, type Nic, type SinglePart } from '../../../domain/hardware';
+import { formatFixedAddress } from '../../../domain/lanForm';
 import { findUsableImage } from '../../../domain/images';
 import { describeDiskLimit, describeNetworkLimit } from '../../../domain/limits';
 import type { I18n } from '../../../i18n/useI18n';
@@ -103,10 +104,17 @@ function listSingleParts(context: HardwareContext, i18n: I18n): readonly Part[] 
 
 function describeNetwork(nic: Nic, i18n: I18n): string {
   const { trunk, isolated_network: name = '' } = nic.settings;
-  const vlan = nic.network.lan?.vlan;
   if (attachmentOf(nic) === 'isolated') return i18n.t('hardware.isolated.named', { name });
-  const network = vlan === undefined ? i18n.t(`hardware.attachment.${attachmentOf(nic)}`) : i18n.t('hardware.lan.vlan', { vlan });
-  return joinDetails(network, trunk && i18n.t('hardware.trunk.value', { vlans: formatVlans(trunk) }));
+
+  const { network: lanName, vlan, fixed_address: fixed } = nic.network.lan ?? {};
+  const unnamed = vlan === undefined ? i18n.t(`hardware.attachment.${attachmentOf(nic)}`) : i18n.t('hardware.lan.vlan', { vlan });
+  return joinDetails(
+    lanName === undefined ? unnamed : i18n.t('network.kind.named', { name: lanName }),
+    fixed && i18n.t('lan.address.value', { address: formatFixedAddress(fixed) }),
+    fixed?.gateway && i18n.t('lan.gateway.value', { address: fixed.gateway }),
+    fixed?.dns && i18n.t('lan.dns.value', { addresses: fixed.dns.join(', ') }),
+    trunk && i18n.t('hardware.trunk.value', { vlans: formatVlans(trunk) }),
+  );
 }
 
 function describeDevice(request: DeviceRequest, device: HostDevice | undefined, i18n: I18n): string {

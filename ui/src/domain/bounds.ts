@@ -1,8 +1,8 @@
-// Range checks shared by the instance forms.
+// Range checks shared by forms.
 
-import type { Bounds } from '../../api/generated/contract';
-import type { Message } from '../../domain/message';
-import { parseInteger } from '../../domain/userInput';
+import type { Bounds } from '../api/generated/contract';
+import type { Message } from './message';
+import { parseInteger } from './userInput';
 
 export const VLAN_BOUNDS: Bounds = { min: 1, max: 4094 };
 

@@ -1,0 +1,44 @@
+import { validateLanField, type LanInput } from '../domain/lanForm';
+import { listLanNetworkNames } from '../domain/networks';
+import { useI18n } from '../i18n/useI18n';
+import { Field, Select } from '../primitives/Field';
+import { useSession } from '../session';
+
+interface LanFieldsProps {
+  input: LanInput;
+  onChange: (changes: Partial<LanInput>) => void;
+  /** Why the form can have no fixed address, although the entered one is well-formed. */
+  addressProblem?: string | undefined;
+}
+
+/** The network of a NIC on a LAN, and its fixed address. */
+export function LanFields({ input, onChange, addressProblem }: LanFieldsProps) {
+  const i18n = useI18n();
+  const hosts = useSession().pool((state) => state.pool.hosts);
+
+  // No host that responds may have the present network.
+  const names = new Set([...listLanNetworkNames(hosts.values()), input.lanNetwork].filter(Boolean));
+  const bind = (field: keyof LanInput) => {
+    const problem = validateLanField(input, field);
+    return { value: input[field], problem: problem && i18n.format(problem), onValue: (value: string) => onChange({ [field]: value }) };
+  };
+  const address = bind('address');
+
+  return (
+    <>
+      <Select
+        label={i18n.t('lan.network')}
+        {...bind('lanNetwork')}
+        options={[{ value: '', label: i18n.t('lan.network.default') }, ...[...names].map((name) => ({ value: name, label: name }))]}
+      />
+      {input.lanNetwork === '' && <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />}
+      <Field label={i18n.t('lan.address')} {...address} problem={address.problem ?? addressProblem} hint={i18n.t('lan.address.hint')} />
+      {input.address.trim() !== '' && (
+        <>
+          <Field label={i18n.t('lan.gateway')} {...bind('gateway')} />
+          <Field label={i18n.t('lan.dns')} {...bind('dns')} hint={i18n.t('lan.dns.hint')} />
+        </>
+      )}
+    </>
+  );
+}
