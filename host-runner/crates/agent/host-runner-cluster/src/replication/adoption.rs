@@ -164,7 +164,7 @@ pub async fn adopt_replica(
         },
     );
 
-    match added.await {
+    match Box::pin(added).await {
         Ok((record, _)) => {
             // An incoming instance may yet become a replica again.
             if metadata.mirror.is_some() && !record.is_incoming() {
