@@ -4,7 +4,7 @@
 /**
  * Body of `POST /api/account`. The response has the new recovery codes, if there are any.
  */
-export type AccountChange = { "kind": "add_passkey", name: string, ceremony: string, credential: unknown, } | { "kind": "remove_passkey", id: string, } | { "kind": "set_password", password: string, totp_secret: string, code: string, } | { "kind": "remove_password" } | { "kind": "end_session", id: string, };
+export type AccountChange = { "kind": "add_passkey", name: string, ceremony: string, credential: unknown, } | { "kind": "remove_passkey", id: string, } | { "kind": "set_password", password: string, totp_secret: string, code: string, } | { "kind": "set_authenticator", totp_secret: string, code: string, } | { "kind": "remove_password" } | { "kind": "end_session", id: string, };
 
 /**
  * Response of `GET /api/account`.
@@ -632,7 +632,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "lan_network_set" | "lan_network_remove" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -2628,7 +2628,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "lan_network_missing" | "lan_network_in_use" | "address_taken" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * How an instance or a replica leaves a storage pool.
@@ -2805,7 +2805,11 @@ lost_s?: number,
 /**
  * Whether the instance has been reinstalled since the failover, and so has new disks.
  */
-is_reset?: boolean, };
+is_reset?: boolean, 
+/**
+ * Whether the host was up, and the storage of one of the instance's disks had failed.
+ */
+has_storage_failed?: boolean, };
 
 /**
  * An error that affects an instance.
@@ -3022,6 +3026,27 @@ has_ended: boolean,
  * Errors reported by cloud-init. The guest may be usable regardless; the console has details.
  */
 errors: Array<string>, };
+
+/**
+ * The IPv4 settings of a NIC on a LAN.
+ */
+export type FixedAddress = { 
+/**
+ * The address. No host, virtual IP or other NIC on the same network may have it.
+ */
+address: string, 
+/**
+ * Length of the subnet's prefix, 8 to 30.
+ */
+prefix_len: number, 
+/**
+ * The default gateway, in the same subnet. Only one NIC of an instance can have one.
+ */
+gateway?: string, 
+/**
+ * Up to three DNS servers, in order of preference.
+ */
+dns?: Array<string>, };
 
 /**
  * A plan as the UI displays it.
@@ -3245,7 +3270,15 @@ devices: Array<HostDevice>,
 /**
  * Folders that guests may mount.
  */
-shared_folders: Array<SharedFolder>, };
+shared_folders: Array<SharedFolder>, 
+/**
+ * The NICs, bonds and bridges that can lead to a LAN network.
+ */
+lan_interfaces?: Array<string>, 
+/**
+ * The pool's LAN networks whose interface the host has.
+ */
+lan_networks?: Array<HostLanNetwork>, };
 
 /**
  * Availability of hardware virtualization.
@@ -3398,6 +3431,10 @@ export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall"
 name: string, } | { "kind": "shared_folder", 
 /**
  * Name of the folder.
+ */
+name: string, } | { "kind": "lan_network", 
+/**
+ * Name of the network.
  */
 name: string, } | { "kind": "architecture", 
 /**
@@ -3568,6 +3605,23 @@ api_version: string,
  * Which members of an instance the agent knows. Absent if the agent is no longer supported.
  */
 api_revision?: ApiRevision, };
+
+/**
+ * A named LAN network on one host.
+ */
+export type HostLanNetwork = { 
+/**
+ * Name of the network.
+ */
+name: string, 
+/**
+ * The host's NIC, bond or bridge that leads to it.
+ */
+interface: string, 
+/**
+ * Its VLAN ID on that interface.
+ */
+vlan?: number, };
 
 /**
  * One host's metrics listener, or why its status is unknown.
@@ -4709,7 +4763,12 @@ cpu_features?: Array<string>,
 /**
  * Whether the guest has a default CPU model without added features, which raising `hardware.revision` can improve.
  */
-has_outdated_cpu?: boolean, };
+has_outdated_cpu?: boolean, 
+/**
+ * The VM generation ID of the running guest, if it has one. It changes when the instance's data goes back in time,
+ * and a copy has its own.
+ */
+vm_generation_id?: string, };
 
 /**
  * A lifecycle operation on an instance.
@@ -5573,13 +5632,70 @@ text: string,
 translations: { [key in string]: string }, };
 
 /**
- * The local network that a host is attached to, such as an office or home LAN.
+ * The local network that a NIC is on, such as an office or home LAN.
  */
 export type LanNetwork = { 
 /**
- * VLAN ID, 1 to 4094. Defaults to the host's own network.
+ * Name of one of the pool's LAN networks. Defaults to the LAN of the host's default route.
  */
-vlan?: number, };
+network?: string, 
+/**
+ * VLAN ID, 1 to 4094. Defaults to the host's own network. A named network has its own.
+ */
+vlan?: number, 
+/**
+ * The address that the host gives the guest by DHCP. By default, the LAN's own DHCP server assigns one.
+ */
+fixed_address?: FixedAddress, };
+
+/**
+ * Where the hosts find a named LAN network.
+ */
+export type LanNetworkSettings = { 
+/**
+ * VLAN ID, 1 to 4094. By default, frames are untagged.
+ */
+vlan?: number, 
+/**
+ * The NIC, bond or bridge on every host that is not in `hosts`, including those that join later.
+ */
+interface?: string, 
+/**
+ * The NIC, bond or bridge of single hosts, by host ID.
+ */
+hosts?: { [key in string]: string }, };
+
+/**
+ * An LDAP directory, such as Active Directory, with whose accounts users sign in.
+ */
+export type LdapSettings = { 
+/**
+ * One to four servers, in the order in which they are tried: `ldaps://HOST[:PORT]`, or `ldap://HOST[:PORT]` for
+ * STARTTLS. The scheme defaults to `ldaps`.
+ */
+servers: Array<string>, 
+/**
+ * The service account, which only needs to read: its DN, or in Active Directory also `NAME@DOMAIN`.
+ */
+user: string, 
+/**
+ * The service account's password. Responses omit it. If it is empty in a request, the stored one stays, unless
+ * the request adds a server, or changes the account or the CA certificate.
+ */
+password: string, 
+/**
+ * A certificate authority to trust besides those of the host, in PEM format.
+ */
+ca_certificate?: string, 
+/**
+ * The role for each group, at most 64. A user gets the highest of theirs, and cannot sign in without any. A request
+ * may have a group's name, which is stored as its DN.
+ */
+roles: { [key in string]: UserRole }, 
+/**
+ * The quota that a user gets at their first sign-in.
+ */
+quota: Quota, };
 
 /**
  * An instance, a host or the pool as a whole that a plan leaves unchanged, with the reason.
@@ -6305,6 +6421,19 @@ id: string,
 name: string, };
 
 /**
+ * A LAN network of the pool. The hosts that have it list it in their `hardware.lan_networks`.
+ */
+export type NamedLanNetwork = { 
+/**
+ * 1 to 32 characters of `a-z`, `0-9` and `-`.
+ */
+name: string, 
+/**
+ * Its VLAN and interfaces.
+ */
+settings: LanNetworkSettings, };
+
+/**
  * A kind of object whose names are unique in the pool.
  */
 export type NamedObject = "instance" | "user" | "service" | "backup_job" | "backup_target" | "unknown";
@@ -6343,7 +6472,7 @@ export type NetworkSpec = {
  */
 limit?: NetworkLimit, 
 /**
- * Attaches the NIC to the host's LAN, which assigns its address. A NIC without it is on the isolated
+ * Attaches the NIC to a LAN of the host. A NIC without it is on the isolated
  * network that `hardware.nics` names, or else on the pool network, which only the first NIC can be.
  */
 lan?: LanNetwork, };
@@ -7959,7 +8088,19 @@ name: string,
 /**
  * The storage pools of the affected disks. `default` is the local disk.
  */
-storages: Array<string>, } | { "kind": "memory_overcommitted", 
+storages: Array<string>, } | { "kind": "storage_failover", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * The name of the former host.
+ */
+host: string, } | { "kind": "memory_overcommitted", 
 /**
  * The memory that other programs use, in whole GiB.
  */
@@ -8650,7 +8791,7 @@ filter: FilterName,
 machines: number, };
 
 /**
- * Someone whose user was removed, and who has since tried to sign in through the identity provider.
+ * Someone whose user was removed, and who has since tried to sign in through the identity provider or the directory.
  */
 export type RefusedIdentity = { 
 /**
@@ -8658,11 +8799,11 @@ export type RefusedIdentity = {
  */
 id: string, 
 /**
- * The user name that follows from the provider's claims.
+ * The user name that follows from their account there.
  */
 name: string, 
 /**
- * The full name, according to the provider.
+ * The full name in that account.
  */
 display_name: string, 
 /**
@@ -8713,7 +8854,11 @@ created_at: Timestamp,
 /**
  * When it was deleted, if it was and the time is known.
  */
-deleted_at: Timestamp | null, };
+deleted_at: Timestamp | null, 
+/**
+ * Its named LAN networks and fixed addresses, which stay in use while its host does not respond.
+ */
+lans?: Array<LanNetwork>, };
 
 /**
  * How a host reaches a container registry.
@@ -9713,7 +9858,8 @@ export type SavedUser = {
  */
 user: User, 
 /**
- * The new personal secret, which cannot be retrieved again. Absent if the secret is unchanged.
+ * The new personal secret, which cannot be retrieved again. Absent if the secret is unchanged, and for a
+ * user of the LDAP directory.
  */
 secret?: string, };
 
@@ -10232,6 +10378,20 @@ export type SetHeartbeatUrl = {
 url: string, };
 
 /**
+ * Body of `PUT /v1/lan-networks/{name}`.
+ */
+export type SetLanNetwork = { 
+/**
+ * The VLAN and the interfaces.
+ */
+settings: LanNetworkSettings, 
+/**
+ * Whether to change the VLAN, or the interface of a host that has the network, although instances are on it. A
+ * running one follows at its next start or migration.
+ */
+force?: boolean, };
+
+/**
  * Body of `PUT /v1/memory-limit`.
  */
 export type SetMemoryLimit = { 
@@ -10427,7 +10587,7 @@ hosts: Array<string>, };
 /**
  * How a user has proved who they are.
  */
-export type SignInMethod = "access_key" | "passkey" | "password" | "oidc" | "unknown";
+export type SignInMethod = "access_key" | "passkey" | "password" | "oidc" | "ldap" | "unknown";
 
 /**
  * Response of `GET /api/sign-in`, which only the web console has.
@@ -10436,12 +10596,17 @@ export type SignInOptions = {
 /**
  * The only origin at which passkeys and the identity provider work. `null` if the console has no domain.
  */
-origin: string | null, has_identity_provider: boolean, };
+origin: string | null, has_identity_provider: boolean, has_ldap: boolean, };
+
+/**
+ * Response of the web console's `POST /api/login`.
+ */
+export type SignInOutcome = SessionGrant | { totp: TotpSetup, } | { grant: SessionGrant, recovery_codes: Array<string>, };
 
 /**
  * Body of the web console's `POST /api/login`.
  */
-export type SignInProof = { key: string, } | { name: string, password: string, code: string, } | { ceremony: string, credential: unknown, } | { ceremony: string, code: string, state: string, };
+export type SignInProof = { key: string, } | { name: string, password: string, code: string, } | { account: string, password: string, code: string, totp_secret?: string, } | { ceremony: string, credential: unknown, } | { ceremony: string, code: string, state: string, };
 
 /**
  * How a service distributes members and traffic across sites.
@@ -11714,7 +11879,11 @@ problem: string | null,
 /**
  * The reverse proxy in front of it, if any.
  */
-proxy?: WebConsoleProxy, };
+proxy?: WebConsoleProxy, 
+/**
+ * The LDAP directory, if there is one.
+ */
+ldap?: LdapSettings, };
 
 /**
  * A browser that is signed in to the web console. Its token works on every host.
@@ -11823,6 +11992,9 @@ export type Command = AppCommand
   | { name: "configure_app", args: { host: string, id: string, request: AppSettings } }
   | { name: "list_app_containers", args: { host: string, id: string } }
   | { name: "list_registries", args: { host: string } }
+  | { name: "list_lan_networks", args: { host: string } }
+  | { name: "set_lan_network", args: { host: string, name: string, request: SetLanNetwork } }
+  | { name: "remove_lan_network", args: { host: string, name: string } }
   | { name: "get_proxy", args: { host: string } }
   | { name: "list_pool_images", args: { host: string } }
   | { name: "share_pool_image", args: { host: string, name: string } }
@@ -11858,6 +12030,8 @@ export type Command = AppCommand
   | { name: "disable_web_console", args: { host: string } }
   | { name: "set_web_console_proxy", args: { host: string, request: WebConsoleProxy } }
   | { name: "remove_web_console_proxy", args: { host: string } }
+  | { name: "set_web_console_ldap", args: { host: string, request: LdapSettings } }
+  | { name: "remove_web_console_ldap", args: { host: string } }
   | { name: "list_refused_identities", args: { host: string } }
   | { name: "admit_identity", args: { host: string, id: string } }
   | { name: "list_web_sessions", args: { host: string } }
@@ -11924,6 +12098,9 @@ export type CommandResults = AppCommandResults & {
   configure_app: Instance,
   list_app_containers: Array<AppContainer>,
   list_registries: Array<Registry>,
+  list_lan_networks: Array<NamedLanNetwork>,
+  set_lan_network: null,
+  remove_lan_network: null,
   get_proxy: ProxySettings | null,
   list_pool_images: Array<PoolImage>,
   share_pool_image: null,
@@ -11959,6 +12136,8 @@ export type CommandResults = AppCommandResults & {
   disable_web_console: null,
   set_web_console_proxy: null,
   remove_web_console_proxy: null,
+  set_web_console_ldap: LdapSettings,
+  remove_web_console_ldap: null,
   list_refused_identities: Array<RefusedIdentity>,
   admit_identity: null,
   list_web_sessions: Array<WebSession>,

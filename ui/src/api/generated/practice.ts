@@ -294,6 +294,10 @@ name: string, } | { "kind": "shared_folder",
 /**
  * Name of the folder.
  */
+name: string, } | { "kind": "lan_network", 
+/**
+ * Name of the network.
+ */
 name: string, } | { "kind": "architecture", 
 /**
  * The architecture.

@@ -20,8 +20,10 @@ use crate::sys::open_dir::OpenDir;
 use crate::sys::sparse;
 use crate::{BackupError, lock};
 
-/// Ends the name of the file that takes up the space which the data has yet to fill.
+/// Ends the name of the [`Reserve`].
 const RESERVE_SUFFIX: &str = ".reserve";
+/// The reserve shrinks by at least this fraction at a time. Doing so for each blob would slow a restore by half.
+const RESERVE_STEPS: u64 = 128;
 
 /// Where a file goes.
 #[derive(Debug, Clone)]
@@ -78,12 +80,36 @@ enum BlobState {
     Present,
 }
 
+/// The file that takes up the space which the data has yet to fill.
+#[derive(Debug)]
+struct Reserve {
+    file: File,
+    /// The bytes that it has given up, and that no data has taken yet.
+    released: u64,
+}
+
+impl Reserve {
+    fn make_room(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes > self.released {
+            let reserved = self.file.metadata()?.len();
+            let step = reserved.min(bytes.max(reserved / RESERVE_STEPS));
+            if step > 0 {
+                self.file.set_len(reserved - step)?;
+            }
+            self.released += step;
+        }
+
+        self.released = self.released.saturating_sub(bytes);
+        Ok(())
+    }
+}
+
 #[derive(Debug)]
 pub struct PartialFile {
     pub destination: Destination,
     pub source: BackupFile,
     file: File,
-    reserve: Mutex<File>,
+    reserve: Mutex<Reserve>,
     states: Mutex<Vec<BlobState>>,
     state_changed: Condvar,
     missing_bytes: AtomicU64,
@@ -127,7 +153,10 @@ impl PartialFile {
 
         Ok(Self {
             file: destination.open("", false)?,
-            reserve: Mutex::new(destination.open(RESERVE_SUFFIX, true)?),
+            reserve: Mutex::new(Reserve {
+                file: destination.open(RESERVE_SUFFIX, true)?,
+                released: 0,
+            }),
             destination,
             source,
             states: Mutex::new(states),
@@ -138,7 +167,12 @@ impl PartialFile {
 
     /// Takes up `bytes` of space, which the data gets as it arrives. Allocating the file itself would fill its holes.
     pub fn reserve(&self, bytes: u64) -> Result<(), FileError> {
-        match fallocate(&*lock(&self.reserve), FallocateFlags::empty(), 0, bytes.max(1)) {
+        match fallocate(
+            &lock(&self.reserve).file,
+            FallocateFlags::empty(),
+            0,
+            bytes.max(1),
+        ) {
             // NFS before 4.2 cannot. If its space runs out, the restore waits for more.
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
             Err(error) => Err(self.destination.error("reserve space for")(error.into())),
@@ -190,12 +224,8 @@ impl PartialFile {
     }
 
     fn write(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let reserve = lock(&self.reserve);
-        let reserved = reserve.metadata()?.len();
-        if reserved > 0 {
-            reserve.set_len(reserved.saturating_sub(sparse::data_length(data)))?;
-        }
-        drop(reserve);
+        let length = sparse::data_length(data);
+        lock(&self.reserve).make_room(length)?;
 
         sparse::write_data(&self.file, data, offset)?;
         sparse::start_writeback(&self.file, offset, data.len());

@@ -132,7 +132,7 @@ pub fn normalize_ldap(
     )?;
 
     // Whoever can add a server, or an authority that vouches for one, could otherwise have the password sent to them.
-    settings.user = settings.user.trim().to_owned();
+    settings.user = String::from(settings.user.trim());
     if let Some(stored) = previous
         && settings.password.is_empty()
         && settings.user == stored.user

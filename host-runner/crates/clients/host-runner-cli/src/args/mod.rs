@@ -124,7 +124,7 @@ pub use lab::{LabAssignArgs, LabCommand, LabNameArgs};
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use lost_instance::LostInstanceCommand;
 pub use metrics::MetricsArgs;
-pub use network::{LanArgs, NetworkCommand, NetworkSetArgs};
+pub use network::{LanArgs, LanNetworkCommand, NetworkSetArgs};
 pub use notifications::{HeartbeatArgs, MailServerArgs, NotificationAddressArgs, NotificationsCommand};
 pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
@@ -452,7 +452,7 @@ pub enum Command {
     #[command(after_long_help = include_str!("topics/lan_networks.txt"))]
     Network {
         #[command(subcommand)]
-        command: NetworkCommand,
+        command: LanNetworkCommand,
     },
     /// Manage the proxy through which the pool downloads images
     Proxy {

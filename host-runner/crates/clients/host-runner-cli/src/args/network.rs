@@ -9,7 +9,7 @@ use super::{Clearable, JsonArgs, TargetArgs};
 
 /// Subcommands of `network`.
 #[derive(Debug, Subcommand)]
-pub enum NetworkCommand {
+pub enum LanNetworkCommand {
     /// List the LAN networks, and each host's interface for them
     List {
         #[command(flatten)]

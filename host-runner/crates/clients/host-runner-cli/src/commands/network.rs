@@ -8,12 +8,12 @@ use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::table::{Align, Table};
 use super::{CommandError, edit, print, print_notice};
-use crate::args::{CommonArgs, NONE, NetworkCommand, NetworkSetArgs};
+use crate::args::{CommonArgs, LanNetworkCommand, NONE, NetworkSetArgs};
 
 /// Runs a `network` subcommand.
-pub async fn run(common: &CommonArgs, command: NetworkCommand) -> Result<ExitCode, CommandError> {
+pub async fn run(common: &CommonArgs, command: LanNetworkCommand) -> Result<ExitCode, CommandError> {
     match command {
-        NetworkCommand::List { target, output } => {
+        LanNetworkCommand::List { target, output } => {
             let agent = AgentClient::connect(common, &target).await?;
             let networks = fetch_networks(&agent).await?;
 
@@ -23,11 +23,11 @@ pub async fn run(common: &CommonArgs, command: NetworkCommand) -> Result<ExitCod
                 print(&format_table(&networks, &fetch_hosts(&agent).await?))?;
             }
         }
-        NetworkCommand::Set(args) => {
+        LanNetworkCommand::Set(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             Box::pin(set(&agent, args)).await?;
         }
-        NetworkCommand::Remove { target, name } => {
+        LanNetworkCommand::Remove { target, name } => {
             let agent = AgentClient::connect(common, &target).await?;
             let removed = agent.client.remove_lan_network(&agent.context, &name).await;
             removed.map_err(|err| agent.wrap_error(err))?;

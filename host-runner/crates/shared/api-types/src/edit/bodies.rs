@@ -10,8 +10,8 @@ use crate::{
     DiskLimit, DiskSpec, DomainSettings, EnableMetricsListener, Firewall, FirewallDirection, Hardware,
     HardwareConfig, InstanceSpec, LdapSettings, MailServer, Mib, NetworkLimit, NotificationTarget,
     OffsiteCopy, Overcommit, PowerSchedule, ProxySettings, PublishedName, Registry, ReplicationRequest,
-    Schedule, ServiceScale, ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetLanNetwork, SetMemoryLimit,
-    SetPoolNotificationTarget, SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec,
+    Schedule, ServiceScale, ServiceSpec, SetBackupJob, SetCertificate, SetFirewall, SetLanNetwork,
+    SetMemoryLimit, SetPoolNotificationTarget, SetRemoteTarget, SetService, SetUps, SnapshotPolicy, UserSpec,
     WebConsoleProxy, WebConsoleSettings,
 };
 

@@ -3,6 +3,7 @@
 use api::{ContainerState, Instance, PortForward, RunState};
 
 use super::container_start::container_failure;
+use crate::commands::client::AgentClient;
 use crate::commands::formatting::wire_name;
 use crate::commands::instances::Located;
 use crate::commands::table::{Align, Table};
@@ -148,19 +149,26 @@ pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
         let (done, problem) = (done.unwrap_or_default(), problem.unwrap_or_default());
         row("RESTORING", format!("from {}{done}{problem}", restore.target));
     }
-    if let Some(failover) = &instance.recovered {
-        let (host, at, taken_at) = (agent.name_of(failover.from), failover.at.0, failover.copied_at.0);
-        let cause = if failover.has_storage_failed {
-            ", whose storage had failed,"
-        } else {
-            ""
-        };
-        let value = format!("from {host}{cause} at {at:.0}, with the replica of {taken_at:.0}");
-        row("LAST FAILOVER", value);
-    }
+    row(
+        "LAST FAILOVER",
+        describe_failover(agent, instance).unwrap_or_default(),
+    );
     row("ORPHAN OF", instance.left_of.clone().unwrap_or_default());
     row("CREATED", format!("{:.0}", instance.created_at.0));
     table.to_string()
+}
+
+fn describe_failover(agent: &AgentClient, instance: &Instance) -> Option<String> {
+    let failover = instance.recovered?;
+    let (host, at, taken_at) = (agent.name_of(failover.from), failover.at.0, failover.copied_at.0);
+    let cause = if failover.has_storage_failed {
+        ", whose storage had failed,"
+    } else {
+        ""
+    };
+    Some(format!(
+        "from {host}{cause} at {at:.0}, with the replica of {taken_at:.0}"
+    ))
 }
 
 /// Says how to connect an instance whose NICs are all disconnected. Empty for any other instance.
