@@ -224,8 +224,7 @@ export function announcedRestart(pool: Pool, instanceId: string, destinationId: 
 /** Whether a connected host could start an instance of a failed one from its own disks. Those on Ceph need a replica. */
 export function canTakeOverDisks(pool: Pool, instance: Instance, failed: PoolHost): boolean {
   const storages = instance.spec.disks.map((disk) => listStoragePools(failed).find(({ name, kind }) => name === disk.storage && kind !== 'ceph'));
-  const reachesAll = (host: PoolHost) =>
-    storages.every((storage) => listStoragePools(host).some(({ id, state }) => id === storage?.id && state === 'ready'));
+  const reachesAll = (host: PoolHost) => storages.every((storage) => listStoragePools(host).some(({ id, state }) => id === storage?.id && state === 'ready'));
   const hasOwnData = needsReplica(instance) || instance.spec.placement?.keeps_data === true;
 
   return hasOwnData && [...pool.hosts.values()].some((host) => host.id !== failed.id && host.link.state === 'connected' && reachesAll(host));

@@ -19,7 +19,13 @@ export function FailoverCard({ host, instance }: InstanceProps) {
   const age = (time: string) => formatAge(new Date(time), now, i18n.locale);
   return (
     <Card title={i18n.t('protection.last_failover')} padded>
-      <p>{i18n.t(failover.has_storage_failed ? 'ha.recovered.storage' : 'ha.recovered', { age: age(failover.at), copied: age(failover.copied_at), host: nameOf(failover.from) })}</p>
+      <p>
+        {i18n.t(failover.has_storage_failed ? 'ha.recovered.storage' : 'ha.recovered', {
+          age: age(failover.at),
+          copied: age(failover.copied_at),
+          host: nameOf(failover.from),
+        })}
+      </p>
       {failover.lost_s !== undefined && <p>{describeLostWrites(failover.lost_s, i18n)}</p>}
       {addresses !== '' && <p>{i18n.t('ha.recovered.reached', { addresses })}</p>}
     </Card>

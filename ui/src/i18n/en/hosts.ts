@@ -49,8 +49,7 @@ export const hosts = {
   'host.remove.instances.unreachable_one': '{{names}} is on this host, and will no longer be shown.',
   'host.remove.instances.unreachable_other': '{{names}} are on this host, and will no longer be shown.',
   'host.remove.replicated_one': '1 instance can fail over to another host. Do that first, or it stays down until you recover it.',
-  'host.remove.replicated_other':
-    '{{count}} instances can fail over to other hosts. Do that first, or they stay down until you recover them.',
+  'host.remove.replicated_other': '{{count}} instances can fail over to other hosts. Do that first, or they stay down until you recover them.',
   'host.remove.needed': 'Automatic failover stops until another host replaces this one: {{count}} hosts cannot keep quorum through a failure.',
   'host.remove.yes': 'Remove host',
   'host.remove.busy': 'Removing the host.',

@@ -75,7 +75,8 @@ export const replication = {
   'manual_failover.ask.line': 'The host is unreachable. If only its network has failed, its instances are still running and may be in use.',
   'manual_failover.from': '{{name}} starts on {{host}} from a replica taken {{age}}.',
   'manual_failover.from.shared': '{{name}} starts on {{host}}. Its disk is on {{storage}}, so it loses no data if {{lost}} is powered off.',
-  'manual_failover.from.disks': '{{name}} starts on a host that reaches its shared storage. It loses no data if {{lost}} is powered off, but a large disk can take a while.',
+  'manual_failover.from.disks':
+    '{{name}} starts on a host that reaches its shared storage. It loses no data if {{lost}} is powered off, but a large disk can take a while.',
   'manual_failover.stopped': '{{name}} moves to another host, and stays stopped.',
   'manual_failover.others': 'Excluded (no replica): {{names}}',
   'manual_failover.back': 'If {{host}} returns, it does not start these instances again. Their old disks are kept there as orphaned instances.',
