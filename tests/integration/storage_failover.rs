@@ -38,7 +38,7 @@ async fn one_command_takes_over_a_failed_hosts_shared_disks_and_nothing_runs_twi
     let spare = atlas.create_instance_with("spare", on_nas).await;
     let address = atlas.wait_until_ready(files).await.address;
     atlas.succeed("instance stop spare --force");
-    atlas.succeed("snapshot create files before --wait");
+    atlas.succeed("snapshot create files before");
     write_marker(atlas, files, "last").await;
     assert!(borea.column("replica list", "/id").is_empty());
 
