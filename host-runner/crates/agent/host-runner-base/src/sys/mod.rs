@@ -18,6 +18,7 @@ pub mod packages;
 pub(crate) mod partition_table;
 pub mod paths;
 pub mod periodic;
+pub mod ping;
 pub mod power;
 pub mod process_stat;
 pub mod runtime_dir;
