@@ -33,11 +33,17 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct MemberStatus {
+    header: StatusHeader,
     leader: Option<String>,
     is_learner: bool,
     db_size: String,
     db_size_in_use: String,
     version: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct StatusHeader {
+    member_id: Option<String>,
 }
 
 impl MemberStatus {
@@ -49,6 +55,11 @@ impl MemberStatus {
     /// Returns whether the member follows a leader, and has a vote.
     pub fn is_voting(&self) -> bool {
         self.leader.is_some() && !self.is_learner
+    }
+
+    /// Returns whether the member is itself the leader.
+    pub fn is_leader(&self) -> bool {
+        self.leader.is_some() && self.leader == self.header.member_id
     }
 
     /// Returns the size of the member's database file, and how much of it holds data, in bytes.

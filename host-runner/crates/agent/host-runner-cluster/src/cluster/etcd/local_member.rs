@@ -191,7 +191,9 @@ impl ClusterStore {
         let voting: Vec<(&EtcdMember, MemberStatus)> =
             statuses.filter(|(_, status)| status.is_voting()).collect();
         let own = voting.iter().find(|(member, _)| Some(*member) == local);
-        let is_voteless = local.is_some() && own.is_none() && !voting.is_empty();
+        // A member that is cut off from the leader has no vote either, but rejoining would not give it one.
+        let reaches_leader = voting.iter().any(|(_, status)| status.is_leader());
+        let is_voteless = local.is_some() && own.is_none() && reaches_leader;
         history.voteless_since = is_voteless.then(|| history.voteless_since.unwrap_or_else(Instant::now));
         history.checked_at = (voting.len() == members.len()).then(Instant::now);
         {
