@@ -383,6 +383,7 @@ fn host_that_only_its_peers_can_reach_still_takes_over() {
     let network = hosts[2].info.links.as_mut().expect("host has joined");
     network.machines.push(ClusterPeer {
         machine: agent_id(1),
+        links: Vec::new(),
         name: "host".into(),
         state: PeerState::Up,
     });
@@ -492,6 +493,7 @@ fn fix_is_to_start_a_host_that_is_off_even_without_its_report() {
         for network in hosts.iter_mut().filter_map(|other| other.info.links.as_mut()) {
             network.machines.push(ClusterPeer {
                 machine: host,
+                links: Vec::new(),
                 name: "off".to_owned(),
                 state: PeerState::Silent,
             });
@@ -585,6 +587,7 @@ fn replica_on_a_host_that_has_not_reported_protects_nothing_but_keeps_its_data()
     hosts.remove(1);
     hosts[0].info.links.as_mut().unwrap().machines.push(ClusterPeer {
         machine: agent_id(1),
+        links: Vec::new(),
         name: "down".into(),
         state: PeerState::Silent,
     });
@@ -663,6 +666,7 @@ fn backups(hosts: &mut [ObservedHost]) -> &mut BackupStatus {
 fn own_view(hosts: &mut [ObservedHost], is_refused: bool) -> ObservedHost {
     let peers = hosts[1..].iter().map(|host| ClusterPeer {
         machine: host.info.id,
+        links: Vec::new(),
         name: "host".into(),
         state: if host.is_connected {
             PeerState::Up

@@ -1,6 +1,7 @@
 //! Tests that wait for a failover. Most end with one, because only that proves what the replica contains.
 
 mod database;
+mod second_link;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

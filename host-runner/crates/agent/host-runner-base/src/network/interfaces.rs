@@ -1,4 +1,5 @@
-//! Classifies the host's network interfaces, so that the firewall can keep guests away from containers and VPN peers.
+//! Classifies the host's network interfaces, so that the firewall can keep guests away from containers and VPN peers,
+//! and the cluster network can prefer the fastest cable.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -104,6 +105,41 @@ pub fn is_container_interface(name: &str) -> bool {
     let is_id = |id: &str| id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
     CONTAINER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.strip_prefix("br-").is_some_and(is_id)
+}
+
+/// Returns the speed of a wired interface in Mbit/s, or zero if it reports none. Returns `None` for Wi-Fi, a VPN, and a
+/// network that exists only inside this host.
+pub fn wired_speed(name: &str) -> Option<u32> {
+    let device = Path::new(SYSFS_NET).join(name);
+    // The label of an address, such as `eth0:1`, names no device.
+    if !device.exists() || classify(name, &device) != InterfaceKind::Lan {
+        return None;
+    }
+    adapter_speed(&device)
+}
+
+/// Returns the speed of the fastest wired adapter at or below `device`. A bridge's own may be that of a guest's tap.
+fn adapter_speed(device: &Path) -> Option<u32> {
+    if device.join("phy80211").exists() || device.join("wireless").exists() {
+        return None;
+    }
+
+    let entries = fs::read_dir(device).into_iter().flatten().flatten();
+    let adapters: Vec<_> = entries
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("lower_"))
+        .map(|entry| entry.path())
+        .filter(|lower| has_hardware(lower))
+        .collect();
+    if adapters.is_empty() {
+        return Some(read_attribute(device, "speed").parse().unwrap_or(0));
+    }
+    adapters.iter().filter_map(|lower| adapter_speed(lower)).max()
+}
+
+/// Returns whether an interface is enabled but has no carrier.
+pub fn is_unplugged(name: &str) -> bool {
+    // A disabled interface refuses the read.
+    read_attribute(&Path::new(SYSFS_NET).join(name), "carrier") == "0"
 }
 
 /// Lists the interfaces that need a firewall rule of their own.
@@ -298,5 +334,26 @@ mod tests {
         };
         assert_eq!(matcher("eth0.20"), "oifname \"eth0.20\"");
         assert_eq!(matcher("a\"b*"), "oif 7");
+    }
+
+    #[test]
+    fn bridge_has_the_speed_of_its_wired_adapter() {
+        let sysfs = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("br0/speed", "10000"),
+            ("br0/lower_tap0/speed", "10000"),
+            ("br0/lower_eno1/device", ""),
+            ("br0/lower_eno1/speed", "1000"),
+            ("br1/lower_wlan0/device", ""),
+            ("br1/lower_wlan0/phy80211", ""),
+            ("eno2/speed", "-1"),
+        ] {
+            let path = sysfs.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+
+        let speeds = ["br0", "br1", "eno2"].map(|name| adapter_speed(&sysfs.path().join(name)));
+        assert_eq!(speeds, [Some(1000), None, Some(0)]);
     }
 }

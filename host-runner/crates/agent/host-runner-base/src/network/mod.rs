@@ -82,7 +82,7 @@ pub use self::dnsmasq::DNS_PORT;
 pub use self::filter::PROBE_MARK;
 pub use self::host_firewall::allow_guest_traffic;
 pub use self::interface_setup::set_up_interfaces;
-pub use self::interfaces::is_container_interface;
+pub use self::interfaces::{is_container_interface, is_unplugged, wired_speed};
 pub use self::isolated_id::IsolatedNetworkId;
 pub use self::port_reservations::PortReservation;
 pub use self::remote_peers::{ClusterTopology, IngressRoute, IngressTarget, MeshInterface};

@@ -195,6 +195,7 @@ fn summary(problem: &Problem) -> String {
         Problem::InstanceIoErrors { name, .. } => format!("instance {} has I/O errors", sanitize(name)),
         Problem::ImagesNotCopied { .. } => "some images are on this host alone".to_owned(),
         Problem::InterfaceHung { interface } => format!("network interface {} has hung", sanitize(interface)),
+        Problem::ClusterLinkDown { interface, .. } => format!("the link on {} is down", sanitize(interface)),
         Problem::WatchdogUnavailable { .. } => "the watchdog cannot be armed".to_owned(),
         Problem::ClockUnset => "the clock is not synchronized".to_owned(),
         Problem::ClockSkew { .. } => "the clock differs from the other hosts' clocks".to_owned(),
@@ -306,6 +307,7 @@ fn details(problem: &Problem) -> String {
             list_names(images)
         ),
         Problem::InterfaceHung { .. } => "Update the firmware and the kernel, or use another network adapter.".to_owned(),
+        Problem::ClusterLinkDown { hosts, .. } => format!("Another link still reaches {}. Check the cable and the switch.", list_names(hosts)),
         Problem::WatchdogUnavailable { reason } => {
             format!("A stalled host might not stop its HA-protected instances: {}.", sanitize(reason))
         }

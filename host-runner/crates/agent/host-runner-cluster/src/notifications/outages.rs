@@ -83,6 +83,7 @@ mod tests {
             machine: id(*number),
             name: String::new(),
             state: *state,
+            links: Vec::new(),
         };
         states.iter().map(peer).collect()
     }

@@ -41,6 +41,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::ImagesNotCopied { .. }
         | Problem::WatchdogUnavailable { .. }
         | Problem::InterfaceHung { .. }
+        | Problem::ClusterLinkDown { .. }
         | Problem::ClockSkew { .. }
         | Problem::ClockJumped { .. }
         | Problem::CertificateNotRenewed { .. }

@@ -118,6 +118,7 @@ fn concerns_the_host(problem: &Problem) -> bool {
             | Problem::FilesystemDamaged { .. }
             | Problem::MemoryOvercommitted { .. }
             | Problem::InterfaceHung { .. }
+            | Problem::ClusterLinkDown { .. }
             | Problem::WatchdogUnavailable { .. }
             | Problem::HaVoterFailing { .. }
     )

@@ -49,6 +49,44 @@ pub struct ClusterPeer {
     pub name: String,
     /// State of the connection to the peer.
     pub state: PeerState,
+    /// The links to the peer, best first. Empty unless there are several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<PeerLink>>", optional)]
+    #[schema(required = false)]
+    pub links: Vec<PeerLink>,
+}
+
+/// A subnet in which a host and its peer both have a wired interface.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct PeerLink {
+    /// This host's interface, such as `eno1`.
+    pub interface: String,
+    /// The peer's address in the subnet.
+    #[ts(as = "String")]
+    #[schema(value_type = String, format = "ipv4")]
+    pub address: Ipv4Addr,
+    /// The speed of the slower end, in Mbit/s. Absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub mbit_per_s: Option<u32>,
+    /// Whether the peer answers pings on the link. `connecting` until it first does.
+    pub state: PeerState,
+    /// Whether the link carries the traffic between the two hosts.
+    pub is_active: bool,
+}
+
+/// An IPv4 address on one of a host's wired interfaces.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct WiredAddress {
+    /// Name of the interface.
+    pub interface: String,
+    /// The address.
+    #[schema(value_type = String, format = "ipv4")]
+    pub address: Ipv4Addr,
+    /// Prefix length of its subnet.
+    pub prefix_len: u8,
+    /// The interface's speed in Mbit/s, or zero if unknown.
+    pub mbit_per_s: u32,
 }
 
 /// Reachability of a peer on the cluster network.
@@ -90,6 +128,10 @@ pub struct PeerAnnouncement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, required = false)]
     pub storage_servers: Vec<std::net::IpAddr>,
+    /// The host's wired addresses, among which each peer finds its links to the host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub wired_addresses: Vec<WiredAddress>,
     /// The host's copy of the pool's address reservations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<AddressReservation>>,

@@ -104,6 +104,13 @@ pub enum Problem {
         /// Name of the interface, such as `eno1`.
         interface: String,
     },
+    /// One of several links to other hosts has failed. They are still reached over another.
+    ClusterLinkDown {
+        /// This host's interface on the link, such as `eno1`.
+        interface: String,
+        /// Names of the hosts that no longer answer on it.
+        hosts: Vec<String>,
+    },
     /// A storage pool is unavailable.
     StorageLost {
         /// Name of the storage pool.
@@ -459,6 +466,7 @@ impl Problem {
             | Self::DiskFailing { disk: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::InterfaceHung { interface: name }
+            | Self::ClusterLinkDown { interface: name, .. }
             | Self::MachineSilent { machine: name }
             | Self::CertificateNotRenewed { name }
             | Self::UpsOnBattery { ups: name }

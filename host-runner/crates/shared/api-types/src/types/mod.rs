@@ -123,8 +123,8 @@ pub use certificate::{
 };
 pub use cluster_network::{
     AddressReservation, AnnouncementDigest, ClockReading, ClusterNetworkStatus, ClusterPeer, GossipDigests,
-    JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet,
-    VirtualIpPort,
+    JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery, PeerLink, PeerState, RemoteInstance,
+    TombstoneSet, VirtualIpPort, WiredAddress,
 };
 pub use container::{
     ContainerHealthCheck, ContainerLog, ContainerLogQuery, ContainerSettings, ContainerState,

@@ -204,6 +204,7 @@ impl ClusterNetwork {
         let mut events = self.events.subscribe();
         let mut addresses = self.network.addresses().subscribe();
         let mut storage_servers = self.network.own_storage_servers();
+        let mut wired_addresses = self.links.own.subscribe();
         loop {
             match self.build_announcement().await {
                 Ok(current) => self.publish_announcement(current),
@@ -218,6 +219,7 @@ impl ClusterNetwork {
                 () = self.network.joined_isolated_network() => {}
                 Ok(()) = addresses.changed() => {}
                 Ok(()) = storage_servers.changed() => {}
+                Ok(()) = wired_addresses.changed() => {}
             }
         }
     }
@@ -257,6 +259,7 @@ impl ClusterNetwork {
         let networks = self.network.isolated_networks().await;
         let isolated_networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
         let storage_servers = Vec::from_iter(self.network.own_storage_servers().borrow().clone());
+        let wired_addresses = self.links.own.borrow().clone();
 
         let of_host = (
             host,
@@ -264,6 +267,7 @@ impl ClusterNetwork {
             &cpu_models,
             &isolated_networks,
             &storage_servers,
+            &wired_addresses,
         );
         let of_host = revision(&of_host).unwrap_or_default();
         let of_pool = revision(&(&pool, &services, &addresses)).unwrap_or_default();
@@ -276,6 +280,7 @@ impl ClusterNetwork {
             cpu_models,
             isolated_networks,
             storage_servers,
+            wired_addresses,
             addresses: Some(addresses),
         })
     }
@@ -435,6 +440,7 @@ impl ClusterNetwork {
             reservations.merge(&config, host, sender, received);
         }
         self.peer_networks.set(sender, announcement.isolated_networks);
+        self.links.set_announced(sender, announcement.wired_addresses);
         self.network
             .set_peer_storage_servers(sender, announcement.storage_servers);
         if let Err(error) = self.services.merge_gossip(announcement.services) {

@@ -23,6 +23,8 @@ mod isolated_networks;
 mod keys;
 mod lan;
 mod lan_networks;
+mod link_choice;
+mod links;
 mod overruled;
 mod peer_api;
 mod peers;
@@ -45,7 +47,8 @@ use std::time::{Duration, Instant};
 use api::client::Client;
 use api::{
     ClusterConfig, ClusterNetworkStatus, ClusterPeer, IngressPort, IngressPortStatus, MEMBER_ADDRESSES_MAX,
-    NetworkMode, OwnershipClaim, POOL_DOMAIN_ID, POOL_TEXT_CHARS_MAX, PeerConfig, PoolMember, RemoteInstance,
+    NetworkMode, OwnershipClaim, POOL_DOMAIN_ID, POOL_TEXT_CHARS_MAX, PeerConfig, PeerState, PoolMember,
+    RemoteInstance,
 };
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -65,6 +68,7 @@ use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_end
 use self::gossip::Gossip;
 use self::isolated_networks::PeerNetworks;
 use self::keys::{MeshKeys, WireGuardKey, decode_key};
+use self::links::{Links, Tunnel};
 use self::peer_api::{PeerConnector, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
 use self::standing::StandingTracker;
@@ -110,6 +114,7 @@ pub struct ClusterNetwork {
     /// The instances that each peer last announced.
     announced: Mutex<BTreeMap<Uuid, Vec<RemoteInstance>>>,
     peer_networks: PeerNetworks,
+    links: Links,
     standing: StandingTracker,
     /// API clients for the peers' agents.
     clients: Mutex<BTreeMap<Uuid, Client>>,
@@ -160,6 +165,7 @@ impl ClusterNetwork {
             is_enabled: false,
             announced: Mutex::new(announced),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),
+            links: Links::default(),
             standing: StandingTracker::open(&paths.state_dir, host_info.current().id),
             clients: Mutex::default(),
             ingress_ports: Mutex::default(),
@@ -480,6 +486,7 @@ struct PeerServer {
     members: Arc<PinnedCertificates>,
     _server_task: AbortOnDropHandle<()>,
     _announce_task: AbortOnDropHandle<()>,
+    _links_task: AbortOnDropHandle<()>,
 }
 
 /// Another host in the cluster network.
@@ -580,6 +587,9 @@ impl MeshReconciler {
         self.ensure_server(&keys, mesh, &peers, &removed).await?;
         self.sync_peers(&pool, &keys, (&peers, &removed), &local_addrs, &remote_instances)
             .await?;
+        self.cluster_network
+            .links
+            .update(&local_addrs, self.tunnels(&pool));
         self.publish_status(match self.cluster_network.standing() {
             PoolStanding::Removed(removal) => Some(removal.to_string()),
             _ => None,
@@ -640,6 +650,8 @@ impl MeshReconciler {
         })?;
         let cluster_network = Arc::clone(&self.cluster_network);
         let announce = async move { cluster_network.run_announcer().await };
+        let cluster_network = Arc::clone(&self.cluster_network);
+        let monitor_links = async move { cluster_network.links.monitor(mesh.address).await };
         let server_task = tokio::spawn(serve_peers(
             listener,
             tls,
@@ -653,6 +665,7 @@ impl MeshReconciler {
             members,
             _server_task: AbortOnDropHandle::new(server_task),
             _announce_task: AbortOnDropHandle::new(tokio::spawn(announce)),
+            _links_task: AbortOnDropHandle::new(tokio::spawn(monitor_links)),
         });
         Ok(())
     }
@@ -721,8 +734,10 @@ impl MeshReconciler {
                             allowed_ips,
                         }));
                     }
-                    peer.discovery
-                        .observe(current, (&previous_addrs, local_addrs), now);
+                    // A tunnel with several links moves when it loses one. A search would reset its session.
+                    let can_move = !self.cluster_network.links.status(member.machine).is_empty();
+                    let before = if can_move { local_addrs } else { &previous_addrs };
+                    peer.discovery.observe(current, (before, local_addrs), now);
                     peer.discovery.next_attempt(now)
                 }
                 None => Some(0),
@@ -826,6 +841,22 @@ impl MeshReconciler {
         Ok(AbortOnDropHandle::new(tokio::spawn(polling)))
     }
 
+    /// Returns the tunnels to the peers that are up.
+    fn tunnels(&self, pool: &ClusterConfig) -> BTreeMap<Uuid, Tunnel> {
+        let now = Instant::now();
+        let up = (self.peers.values()).filter(|peer| peer.discovery.state(now) == PeerState::Up);
+        let tunnels = up.filter_map(|peer| {
+            let (peer_config, key, subnet) = parse_peer(pool, &peer.member)?;
+            let tunnel = Tunnel {
+                key,
+                port: peer_config.port,
+                address: subnet.mesh_address(),
+            };
+            Some((peer.member.machine, tunnel))
+        });
+        tunnels.collect()
+    }
+
     /// Publishes the cluster network status in the host information.
     fn publish_status(&self, error_message: Option<String>) {
         let now = Instant::now();
@@ -833,6 +864,7 @@ impl MeshReconciler {
             machine: peer.member.machine,
             name: peer.member.name.clone(),
             state: peer.discovery.state(now),
+            links: self.cluster_network.links.status(peer.member.machine),
         });
         self.cluster_network
             .host_info

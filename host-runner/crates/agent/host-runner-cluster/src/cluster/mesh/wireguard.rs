@@ -51,6 +51,8 @@ pub struct WireGuardPeer {
 pub enum PeerChange {
     /// Adds a peer or updates an existing one.
     Set(WireGuardPeer),
+    /// Changes only a peer's endpoint, which keeps its session.
+    Move(WireGuardKey, SocketAddr),
     Remove(WireGuardKey),
 }
 
@@ -219,6 +221,7 @@ async fn replace_broadcast(endpoint: &mut SocketAddr) {
 
 fn userspace_peer(change: &PeerChange) -> xplatform::set::Peer {
     match change {
+        PeerChange::Move(key, endpoint) => xplatform::set::Peer::from_public_key(*key).endpoint(*endpoint),
         PeerChange::Remove(key) => xplatform::set::Peer::from_public_key(*key).remove(true),
         PeerChange::Set(config) => {
             let allowed_ips = config.allowed_ips.iter();
@@ -240,6 +243,7 @@ fn userspace_peer(change: &PeerChange) -> xplatform::set::Peer {
 
 fn apply_to_kernel(kernel: &mut WgSocket, change: &PeerChange) -> Result<(), ClusterNetworkError> {
     let peer = match change {
+        PeerChange::Move(key, endpoint) => Peer::from_public_key(key).endpoint(endpoint),
         PeerChange::Remove(key) => Peer::from_public_key(key).flags(vec![WgPeerF::RemoveMe]),
         PeerChange::Set(config) => {
             let allowed = config.allowed_ips.iter().map(|(address, prefix_len)| AllowedIp {

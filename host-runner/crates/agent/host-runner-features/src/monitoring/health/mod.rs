@@ -5,6 +5,7 @@
 //! problems.
 
 mod clock;
+mod cluster_links;
 mod disks;
 mod failing_disks;
 mod interface_hangs;
@@ -292,6 +293,7 @@ impl HealthMonitor {
             };
             disk_usage = updated_usage;
             let host_info = self.host_info.current();
+            let failed_links = cluster_links::problems(host_info.links.as_ref());
             let detected = evaluate(&HealthObservations {
                 capabilities: &host_info.capabilities,
                 hypervisors: &host_info.engines,
@@ -304,7 +306,7 @@ impl HealthMonitor {
                 failing_disks: latest(&mut failing_disks),
                 apps: self.registry.read(crate::apps::problems).await,
                 memory_shortages: self.memory_problems().await,
-                network: [hangs.problems(), latest(&mut network)].concat(),
+                network: [hangs.problems(), failed_links, latest(&mut network)].concat(),
                 backups: self.backup_problems().await,
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: [latest(&mut replication), latest(&mut voters)].concat(),

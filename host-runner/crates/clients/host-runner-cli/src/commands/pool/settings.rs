@@ -1,6 +1,6 @@
 //! `pool status`, `pool set` and `pool network`.
 
-use api::{ApiError, ErrorCode, PeerState, SetPoolAutomation};
+use api::{ApiError, ErrorCode, PeerLink, PeerState, SetPoolAutomation};
 
 use crate::args::{CommonArgs, ConfirmArgs, NetworkCommand, PoolQueryArgs, PoolSetArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -53,6 +53,11 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
     table.row(["Problems".to_owned(), problems]);
     table.row(["Subnets".to_owned(), format!("{}, {}", pool.ipv4, pool.ipv6)]);
     table.row(["Cluster network", network.as_str()]);
+    for peer in info.links.iter().flat_map(|status| &status.machines) {
+        for link in &peer.links {
+            table.row([format!("Link to {}", peer.name), describe_link(link)]);
+        }
+    }
     table.row([
         "HA",
         info.failover
@@ -67,6 +72,22 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
         table.row(["Ingress gateway", gateway.name.as_str()]);
     }
     Ok(print(&table.to_string())?)
+}
+
+fn describe_link(link: &PeerLink) -> String {
+    let state = match link.state {
+        _ if link.is_active => "in use",
+        PeerState::Up => "standby",
+        PeerState::Silent => "down",
+        PeerState::Connecting | PeerState::Unknown => "no answer yet",
+    };
+    let speed = link.mbit_per_s.map(|speed| format!(", {speed} Mbit/s"));
+    format!(
+        "{} to {}{}: {state}",
+        link.interface,
+        link.address,
+        speed.unwrap_or_default()
+    )
 }
 
 pub(super) async fn set(common: &CommonArgs, args: PoolSetArgs) -> Result<(), CommandError> {
