@@ -300,6 +300,10 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
       return createProblem(kind, { key: 'problem.images_not_copied' }, { key: 'problem.images_not_copied.line', values: { names: problem.images.join(', ') } });
     case 'interface_hung':
       return createProblem(kind, { key: 'problem.interface_hung', values: { name: problem.interface } }, { key: 'problem.interface_hung.line' });
+    case 'cluster_link_down': {
+      const values = { name: problem.interface, hosts: formatList(problem.hosts, locale) };
+      return createProblem(kind, { key: 'problem.cluster_link_down', values }, { key: 'problem.cluster_link_down.line', values });
+    }
     case 'watchdog_unavailable':
       return createProblem(kind, { key: 'problem.watchdog_unavailable' }, { key: 'problem.watchdog_unavailable.line', values: { reason: problem.reason } });
     case 'clock_unset':

@@ -107,6 +107,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   storage_failover: 'high-availability.html#when-a-disk-dies',
   instance_io_errors: 'storage.html#check-a-disks-health',
   interface_hung: 'troubleshooting.html#health-problems',
+  cluster_link_down: 'networking.html#add-a-second-link',
   filesystem_damaged: 'troubleshooting.html#health-problems',
   storage_lost: 'storage.html#unavailable-storage',
   ceph_unhealthy: 'storage.html#check-health-and-capacity',

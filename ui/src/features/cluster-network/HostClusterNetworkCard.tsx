@@ -1,4 +1,4 @@
-import type { PeerState, PoolHost } from '../../api/generated/contract';
+import type { PeerLink, PeerState, PoolHost } from '../../api/generated/contract';
 import { createAgentNamer } from '../../domain/agentNames';
 import { joinStateOf, noAddressesReason } from '../../domain/clusterNetwork';
 import { useI18n } from '../../i18n/useI18n';
@@ -43,7 +43,7 @@ export function HostClusterNetworkCard({ host }: { host: PoolHost }) {
     </Button>
   );
   // The peer states that a disconnected host last reported are out of date.
-  const peers = network.machines.map((peer) => (isConnected ? peer : { ...peer, state: 'unknown' as const }));
+  const peers = network.machines.map((peer) => (isConnected ? peer : { ...peer, state: 'unknown' as const, links: [] }));
   return (
     <Card padded title={i18n.t('cluster_network.title')} actions={leaveButton}>
       {network.trouble !== undefined && <Notice tone="no">{i18n.t('problem.cluster_network.line', { why: network.trouble })}</Notice>}
@@ -59,8 +59,29 @@ export function HostClusterNetworkCard({ host }: { host: PoolHost }) {
             </div>
           ))}
         </Fact>
+        {peers.map(
+          ({ machine: agentId, name, links = [] }) =>
+            links.length > 0 && (
+              <Fact key={agentId} name={i18n.t('cluster_network.links_to', { host: peerName(agentId, name) })}>
+                {links.map((link) => (
+                  <PeerLinkLine key={link.address} link={link} />
+                ))}
+              </Fact>
+            ),
+        )}
       </Facts>
       {peers.some(({ state }) => state === 'silent') && <Notice tone="warn">{i18n.t('cluster_network.unreachable', { port: network.port })}</Notice>}
     </Card>
+  );
+}
+
+function PeerLinkLine({ link }: { link: PeerLink }) {
+  const i18n = useI18n();
+  const state = link.is_active ? 'active' : link.state;
+  return (
+    <div>
+      <Status tone={link.is_active ? 'ok' : PEER_TONES[link.state]}>{i18n.t(`cluster_network.link.${state}`, { name: link.interface })}</Status>{' '}
+      <code>{link.address}</code> {link.mbit_per_s !== undefined && i18n.t('cluster_network.link.speed', { speed: link.mbit_per_s })}
+    </div>
   );
 }

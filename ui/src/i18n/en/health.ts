@@ -39,6 +39,8 @@ export const health = {
   'problem.memory_overcommitted.line': 'They use {{size}} GiB. Stop some of them, or migrate an instance, before the kernel kills a guest.',
   'problem.interface_hung': 'Network interface {{name}} has hung',
   'problem.interface_hung.line': 'It stopped transmitting within the last day. Update the firmware and the kernel, or use another network adapter.',
+  'problem.cluster_link_down': 'Link on {{name}} is down',
+  'problem.cluster_link_down.line': 'Another link still reaches {{hosts}}. Check the cable and the switch.',
   'problem.watchdog_unavailable': 'Watchdog unavailable',
   'problem.watchdog_unavailable.line': 'If this host stalls, it might not stop its HA-protected instances before they fail over. Cause: {{reason}}',
   'problem.clock_unset': 'Clock not synchronized',

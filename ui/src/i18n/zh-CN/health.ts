@@ -37,6 +37,8 @@ export const health: InWords<typeof english> = {
   'problem.memory_overcommitted.line': '这些程序占用了 {{size}} GiB。请停止部分程序或迁走一个实例，以免内核终止客户机。',
   'problem.interface_hung': '网卡 {{name}} 曾卡死',
   'problem.interface_hung.line': '它在过去一天内曾停止发送数据。请更新固件和内核，或改用其他网卡。',
+  'problem.cluster_link_down': '{{name}} 上的链路已中断',
+  'problem.cluster_link_down.line': '仍可通过另一条链路访问 {{hosts}}。请检查网线和交换机。',
   'problem.watchdog_unavailable': '看门狗不可用',
   'problem.watchdog_unavailable.line': '如果此主机卡死，可能无法在故障转移前停止其受高可用保护的实例。原因：{{reason}}',
   'problem.clock_unset': '时钟未同步',
