@@ -1,9 +1,11 @@
 //! Endpoints that enable and disable high availability (HA): automatic failover of instances when their host
-//! fails.
+//! fails. Also those of the witness container.
 
-use api::{ClusterConfig, EnableHa};
+use api::{ApiError, ClusterConfig, EnableHa, InviteWitness, WitnessInvitation, WitnessStatus};
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
+use uuid::Uuid;
 
 use super::ApiState;
 use super::error::ErrorResponse;
@@ -21,6 +23,10 @@ pub async fn enable(
         let checked = check_installed_etcd(&host.hostname).await;
         checked.map_err(|error| ErrorResponse::from(error.to_api()))?;
     }
+    if host.joined_witness().is_some_and(|witness| request.machines.contains(&witness)) {
+        check_agents_support_witness(&api).await?;
+    }
+
     let changed = api.ha.set_voting_hosts(request.machines);
     changed
         .map(Json)
@@ -32,4 +38,32 @@ pub async fn disable(State(api): State<ApiState>) -> Result<Json<ClusterConfig>,
     changed
         .map(Json)
         .map_err(|error| ErrorResponse::from(error.to_api()))
+}
+
+pub async fn witness(State(api): State<ApiState>) -> Result<Json<Option<WitnessStatus>>, ErrorResponse> {
+    let status = api.ha.store().witness_status();
+    Ok(Json(status.map_err(|error| error.to_api())?))
+}
+
+pub async fn invite_witness(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<InviteWitness>,
+) -> Result<Json<WitnessInvitation>, ErrorResponse> {
+    check_agents_support_witness(&api).await?;
+
+    let invitation = api.ha.store().invite_witness(&request.address, Uuid::now_v7(), rand::random());
+    Ok(Json(invitation.map_err(|error| error.to_api())?))
+}
+
+pub async fn remove_witness(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    api.ha.store().remove_witness().map_err(|error| error.to_api())?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn check_agents_support_witness(api: &ApiState) -> Result<(), ApiError> {
+    for snapshot in api.pool_view.prompt_snapshots().await {
+        let name = api.replication.host_name(snapshot.host.id);
+        snapshot.host.check_witness_container(&name)?;
+    }
+    Ok(())
 }

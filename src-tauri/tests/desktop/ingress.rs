@@ -64,6 +64,7 @@ fn join_cluster_network(agent: &MockAgent, gateway_id: Uuid) {
             doors: Vec::new(),
             upkeep: None,
             asleep: Vec::new(),
+            witness_container: None,
         });
         state.host.links = Some(ClusterNetworkStatus {
             address: "10.77.255.1".parse().expect("valid IP address"),

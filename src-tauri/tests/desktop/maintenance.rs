@@ -22,6 +22,7 @@ fn with_notifications(agent: MockAgent) -> MockAgent {
             doors: Vec::new(),
             upkeep: None,
             asleep: Vec::new(),
+            witness_container: None,
         });
     }
     agent

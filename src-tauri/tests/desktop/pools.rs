@@ -53,6 +53,7 @@ fn membership(cluster: u128) -> PoolMembership {
         doors: Vec::new(),
         upkeep: None,
         asleep: Vec::new(),
+        witness_container: None,
     }
 }
 

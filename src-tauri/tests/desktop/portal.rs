@@ -33,6 +33,7 @@ async fn enable_users(desktop: &TestDesktop, agent: &MockAgent) {
         doors: Vec::new(),
         upkeep: None,
         asleep: Vec::new(),
+        witness_container: None,
     });
     agent.state().host = host.clone();
     agent.emit(EventBody::HostChanged { host: host.clone() });

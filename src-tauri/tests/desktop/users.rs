@@ -49,6 +49,7 @@ pub async fn join_pools(fixture: &Fixture, agents: [(&MockAgent, u128); 2]) {
             doors: Vec::new(),
             upkeep: None,
             asleep: Vec::new(),
+            witness_container: None,
         });
         let host = agent.state().host.clone();
         agent.emit(EventBody::HostChanged { host });

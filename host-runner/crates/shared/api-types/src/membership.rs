@@ -8,13 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::{
-    Author, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, IngressGateway, MEMBER_ADDRESSES_MAX,
+    Author, CERTIFICATE_CHARS_MAX, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, IngressGateway, MEMBER_ADDRESSES_MAX,
     MergedByField, OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation,
     PoolMember, PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress, merge_copies,
 };
 
-/// Maximum length of a member's etcd certificate, in characters.
-const CERTIFICATE_CHARS_MAX: usize = 4000;
 /// By this factor a list may exceed its limit. Full lists of hosts that were apart must still be able to merge.
 const MERGE_HEADROOM: usize = 4;
 
@@ -297,6 +295,11 @@ impl ClusterConfig {
             .map_or(0, |store| store.machines.len().max(store.joined.len()));
         if etcd_members > STORE_HOSTS_MAX {
             return Err("the cluster store has too many hosts");
+        }
+        if let Some(witness) = self.witness_container()
+            && !(is_valid_text(&witness.address) && is_valid_text(&witness.code_digest))
+        {
+            return Err("the witness container has an invalid address or code");
         }
         ingress::validate(&self.doors)?;
         let is_valid_token = |token: &PoolToken| {

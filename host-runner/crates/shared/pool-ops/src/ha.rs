@@ -22,14 +22,17 @@ pub struct Candidate {
     pub id: Uuid,
 }
 
-/// Returns the hosts that should run the cluster store, or else how few candidates there are.
-pub fn choose_voters(mut candidates: Vec<Candidate>) -> Result<Vec<Uuid>, usize> {
-    if candidates.len() < STORE_HOSTS_MIN {
+/// Returns the hosts that should run the cluster store, or else how few candidates there are. The `witness`
+/// container votes if the hosts are too few.
+pub fn choose_voters(mut candidates: Vec<Candidate>, witness: Option<Uuid>) -> Result<Vec<Uuid>, usize> {
+    candidates.sort();
+    let mut voters: Vec<Uuid> = candidates.iter().map(|candidate| candidate.id).chain(witness).collect();
+    if voters.len() < STORE_HOSTS_MIN {
         return Err(candidates.len());
     }
-    candidates.sort();
-    candidates.truncate(planner::ha::voting_host_count(candidates.len()));
-    Ok(candidates.into_iter().map(|candidate| candidate.id).collect())
+
+    voters.truncate(planner::ha::voting_host_count(candidates.len()));
+    Ok(voters)
 }
 
 /// Starts the cluster store on `voters`, once `agent` has their certificates.
@@ -64,9 +67,14 @@ mod tests {
                 id: Uuid::from_u128(number),
             });
         let candidates: Vec<Candidate> = candidates.collect();
-        let voters = |count: usize| choose_voters(candidates[..count].to_vec());
+        let voters = |count: usize| choose_voters(candidates[..count].to_vec(), None);
         assert_eq!(voters(4).unwrap(), [2, 3, 1].map(Uuid::from_u128));
         assert_eq!(voters(3).unwrap(), [2, 1, 0].map(Uuid::from_u128));
         assert_eq!(voters(2), Err(2));
+
+        let with_witness = |count: usize| choose_voters(candidates[..count].to_vec(), Some(Uuid::from_u128(9)));
+        assert_eq!(with_witness(3), voters(3));
+        assert_eq!(with_witness(2).unwrap(), [1, 0, 9].map(Uuid::from_u128));
+        assert_eq!(with_witness(1), Err(1));
     }
 }

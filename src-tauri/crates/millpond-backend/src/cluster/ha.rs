@@ -22,7 +22,8 @@ pub(crate) async fn enable(app: &App, context: &RequestContext) -> Result<(), Ap
         min: count(STORE_HOSTS_MIN),
         max: count(STORE_HOSTS_MAX),
     };
-    let voters = choose_voters(peers.iter().filter_map(to_candidate).collect()).map_err(too_few)?;
+    let witness = peers.iter().find_map(|host| host.info.as_ref()?.joined_witness());
+    let voters = choose_voters(peers.iter().filter_map(to_candidate).collect(), witness).map_err(too_few)?;
     let host = peers.first().ok_or_else(|| too_few(0))?.id;
     app.call(host, async |agent| {
         pool_ops::ha::enable(&agent, context, voters).await

@@ -158,9 +158,12 @@ impl HaManager {
         let Some(store) = &pool.store else {
             return Ok(());
         };
+        // The witness container has no agent, and follows the hosts into a new store.
+        let mut voting_hosts = store.machines.clone();
+        voting_hosts.retain(|voter| Some(*voter) != pool.joined_witness());
         let is_needed = self.store.is_client_only()
             && assessment.unreachable.is_empty()
-            && is_locked_out(ack.local.host, &store.machines, members, &ack.state);
+            && is_locked_out(ack.local.host, &voting_hosts, members, &ack.state);
         let step = self.store_reset().next_step(Observation {
             store,
             state: &ack.state,

@@ -1,6 +1,7 @@
 //! Keeps the cluster store at its full number of voting hosts, and reports when that is not possible.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::{ClusterConfig, Problem, STORE_HOSTS_MIN};
 use planner::ha::choose_replacement;
@@ -10,6 +11,9 @@ use uuid::Uuid;
 use super::quorum_heartbeat::HeartbeatAck;
 use super::{HaAssessment, HaManager};
 use crate::cluster::etcd::StoreError;
+
+/// Longer than a restart or an upgrade of the witness container takes.
+const WITNESS_ALERT_DELAY: Duration = Duration::from_secs(60);
 
 impl HaManager {
     /// Subscribes to the problems with the voting hosts. A host that is merely unreachable is not among them.
@@ -23,7 +27,7 @@ impl HaManager {
     }
 
     /// Reports this host's missing vote. On the HA leader, also fills vacancies from the `members` on the cluster
-    /// network.
+    /// network and the witness container.
     pub(super) async fn maintain_voters(
         &self,
         ack: &HeartbeatAck,
@@ -33,15 +37,22 @@ impl HaManager {
     ) -> Result<(), StoreError> {
         let is_leader = assessment.leader == Some(ack.local.host);
         let voters = pool.store.as_ref().map_or(&[][..], |store| &store.machines);
-        let eligible = members - &ack.state.client_only_hosts;
+        let mut eligible = members - &ack.state.client_only_hosts;
         let is_reachable = |host: &&Uuid| eligible.contains(host) && !assessment.unreachable.contains(host);
-        let reachable: Vec<Uuid> = ack
+        let mut reachable: Vec<Uuid> = ack
             .state
             .heartbeats
             .keys()
             .filter(is_reachable)
             .copied()
             .collect();
+
+        // The witness sends no heartbeats. It comes last, because a host is the better voter.
+        let witness = pool.joined_witness();
+        let witness_trouble = witness.and_then(|witness| self.store.witness_trouble(witness));
+        let witness_absence = witness_trouble.as_ref().map_or(Duration::ZERO, |(absence, _)| *absence);
+        eligible.extend(witness);
+        reachable.extend(witness.filter(|_| witness_trouble.is_none()));
 
         let health = self.store.health();
         let failing = health.is_failing.then(|| Problem::HaVoterFailing {
@@ -58,14 +69,19 @@ impl HaManager {
             .leases
             .watchdog_failure()
             .map(|reason| Problem::WatchdogUnavailable { reason });
-        self.set_problems(failing.into_iter().chain(missing).chain(watchdog).collect());
+        let unavailable = witness_trouble
+            .filter(|_| is_leader && witness_absence >= WITNESS_ALERT_DELAY)
+            .map(|(_, reason)| Problem::WitnessUnavailable { reason });
+        self.set_problems([failing, missing, unavailable, watchdog].into_iter().flatten().collect());
 
         // One host changes the membership, and not during what looks like a network failure.
         if !is_leader || assessment.is_failover_suspended {
             return Ok(());
         }
 
-        let absence = |host| ack.tracker.absent_for(host, ack.read_at);
+        let absence = |voter| {
+            if Some(voter) == witness { witness_absence } else { ack.tracker.absent_for(voter, ack.read_at) }
+        };
         if let Some((missing, replacement)) = choose_replacement(voters, &eligible, &reachable, absence) {
             tracing::warn!(%missing, %replacement, "replacing a missing voting member of the cluster store");
             self.store.replace_member(missing, replacement)?;

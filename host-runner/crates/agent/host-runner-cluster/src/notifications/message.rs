@@ -252,6 +252,7 @@ fn summary(problem: &Problem) -> String {
         Problem::HaUnavailable { .. } => "high availability is not working".to_owned(),
         Problem::HaVotersMissing { .. } => "high availability has too few voting hosts".to_owned(),
         Problem::HaVoterFailing { .. } => "this voting host does not vote".to_owned(),
+        Problem::WitnessUnavailable { .. } => "the witness container is unavailable".to_owned(),
         Problem::Unknown => "something needs attention".to_owned(),
     }
 }
@@ -411,7 +412,7 @@ fn details(problem: &Problem) -> String {
             format!("If this host fails, HA cannot restart {}: {}.", list_names(instances), describe_obstacle(*cause))
         }
         Problem::HaVotersMissing { voters } => format!("It has {voters} of 3, so the failure of one ends the quorum. Add hosts to the pool."),
-        Problem::HaVoterFailing { reason } => format!("The pool may not survive a host failure. Cause: {}.", sanitize(reason)),
+        Problem::HaVoterFailing { reason } | Problem::WitnessUnavailable { reason } => format!("The pool may not survive a host failure. Cause: {}.", sanitize(reason)),
         Problem::Unknown => String::new(),
     }
 }

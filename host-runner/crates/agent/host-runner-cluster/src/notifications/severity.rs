@@ -70,6 +70,7 @@ pub(super) fn severity_of(problem: &Problem) -> NotificationSeverity {
         | Problem::ReplicationLate { .. }
         | Problem::HaVotersMissing { .. }
         | Problem::HaVoterFailing { .. }
+        | Problem::WitnessUnavailable { .. }
         | Problem::Unknown => NotificationSeverity::Warning,
 
         // A host that should be on and is not has its own problem.

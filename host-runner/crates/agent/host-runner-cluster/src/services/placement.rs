@@ -173,6 +173,7 @@ pub(super) mod tests {
             doors: Vec::new(),
             upkeep: None,
             asleep: Vec::new(),
+            witness_container: None,
         };
         HostSnapshot {
             host: HostInfo {

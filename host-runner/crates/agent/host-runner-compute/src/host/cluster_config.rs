@@ -107,6 +107,7 @@ pub(super) fn membership(config: &ClusterConfig, host_id: Uuid) -> Option<PoolMe
             .filter(|member| member.asleep.is_some())
             .map(|member| member.machine)
             .collect(),
+        witness_container: config.joined_witness(),
     })
 }
 

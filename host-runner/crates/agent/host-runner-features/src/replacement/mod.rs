@@ -271,6 +271,8 @@ impl ReplacementCoordinator {
                 .iter()
                 .filter(|host| survey.pool.member(**host).is_none()),
         );
+        // A witness container has no instances.
+        failed.retain(|voter| survey.pool.members.iter().any(|member| member.machine == *voter));
         failed.sort_unstable();
         failed.dedup();
         self.start(Operation::new(

@@ -133,7 +133,8 @@ impl PoolSurvey {
 
     /// Fails unless the cluster store keeps its quorum without `old`.
     pub fn check_can_spare(&self, old: Uuid) -> Result<(), ReplacementError> {
-        let members = || (self.voters().iter()).filter(|host| self.pool.member(**host).is_some());
+        let is_witness = |voter: Uuid| self.pool.joined_witness() == Some(voter);
+        let members = || (self.voters().iter()).filter(|host| self.pool.member(**host).is_some() || is_witness(**host));
         let is_majority = |counts: &dyn Fn(Uuid) -> bool| {
             members().filter(|host| **host != old && counts(**host)).count() > members().count() / 2
         };
@@ -141,7 +142,7 @@ impl PoolSurvey {
             return Ok(());
         }
         // A voting host answers this one only once it trusts its certificate.
-        Err(if is_majority(&|host| self.snapshot(host).is_some()) {
+        Err(if is_majority(&|host| self.snapshot(host).is_some() || is_witness(host)) {
             ReplacementError::NotVoting {
                 host: self.name(self.local),
                 reason: "the voting hosts restart etcd in turn to trust it".to_owned(),
@@ -298,7 +299,10 @@ impl PoolSurvey {
             return refuse(ReplacementError::HasQuorum);
         }
         for host in failed {
-            self.require_known(*host)?;
+            // A voter that has never been a host is, or was, the witness container.
+            if !self.voters().contains(host) {
+                self.require_known(*host)?;
+            }
             if self.snapshot(*host).is_some() {
                 return refuse(ReplacementError::HostResponds {
                     host: self.name(*host),

@@ -248,6 +248,10 @@ pub enum AuditAction {
     SelfTestStart,
     /// Withhold heartbeats for a failover drill.
     FailoverDrill,
+    /// Issue the join code of a witness container.
+    WitnessInvite,
+    /// Remove the witness container.
+    WitnessRemove,
     /// Set or clear the notification target.
     NotificationsSet,
     /// Send a test notification.

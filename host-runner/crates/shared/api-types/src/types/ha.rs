@@ -14,7 +14,7 @@ use super::Timestamp;
 #[schema(as = BeginFailover)]
 pub struct EnableHa {
     /// IDs of the three, five or seven hosts that run the cluster store (etcd). They must be on the cluster
-    /// network. HA works while a majority of them is reachable.
+    /// network; one may be the witness container instead. HA works while a majority of them is reachable.
     pub machines: Vec<Uuid>,
 }
 
@@ -24,7 +24,7 @@ pub struct EnableHa {
 pub struct HaStatus {
     /// State of HA on this host.
     pub state: HaState,
-    /// IDs of the hosts that run the cluster store (etcd).
+    /// IDs of the hosts that run the cluster store (etcd), and of the witness container if it does.
     pub machines: Vec<Uuid>,
     /// IDs of those among them whose etcd this host can reach, and which currently vote. Absent until checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -375,6 +375,11 @@ pub enum Problem {
         /// The names of the instances.
         instances: Vec<String>,
     },
+    /// The witness container has not responded, or not voted, for a minute.
+    WitnessUnavailable {
+        /// The cause.
+        reason: String,
+    },
     /// HA has fewer than three voting hosts, and no other host can become one.
     HaVotersMissing {
         /// The number of voting hosts.
@@ -494,6 +499,7 @@ impl Problem {
             | Self::RestartPending
             | Self::HaVotersMissing { .. }
             | Self::HaVoterFailing { .. }
+            | Self::WitnessUnavailable { .. }
             | Self::NamesUnavailable { .. }
             | Self::InstancesNotBackedUp { .. }
             | Self::InstancesLost { .. }

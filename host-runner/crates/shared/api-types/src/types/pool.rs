@@ -8,7 +8,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{ChangedObject, Field, FieldVersions, IngressGateway, MergedByField, PoolToken, Timestamp};
+use super::{ChangedObject, Field, FieldVersions, IngressGateway, MergedByField, PoolToken, Timestamp, WitnessContainer};
 
 /// Highest host number in a pool. The number is an octet of the addresses that the host assigns.
 pub const HOST_NUMBER_MAX: u32 = 254;
@@ -20,6 +20,8 @@ pub const POOL_TEXT_CHARS_MAX: usize = 100;
 pub const STORE_HOSTS_MAX: usize = 7;
 /// Maximum length of each of a member's address lists.
 pub const MEMBER_ADDRESSES_MAX: usize = 32;
+/// Maximum length of an etcd certificate, in characters.
+pub const CERTIFICATE_CHARS_MAX: usize = 4000;
 
 /// Configuration of a pool (cluster). Every host stores a complete copy, so a client can read it from any
 /// host.
@@ -187,7 +189,7 @@ pub struct SetPoolAutomation {
 pub struct ClusterStoreConfig {
     /// Incremented on every change. The higher generation wins a merge.
     pub generation: u32,
-    /// IDs of the member hosts. Empty if the cluster store has been disabled.
+    /// IDs of the member hosts, and of the witness container if it is a member. Empty if the cluster store has been disabled.
     pub machines: Vec<Uuid>,
     /// Generation in which the etcd cluster was created. It stays the same when members are replaced.
     /// Defaults to `generation`.
@@ -199,6 +201,10 @@ pub struct ClusterStoreConfig {
     #[ts(as = "Option<Vec<Uuid>>", optional)]
     #[schema(required = false)]
     pub joined: Vec<Uuid>,
+    /// The witness container. It stays while the cluster store is disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub witness: Option<Box<WitnessContainer>>,
 }
 
 impl ClusterStoreConfig {
@@ -371,6 +377,10 @@ pub struct PoolMembership {
     #[ts(as = "Option<Vec<Uuid>>", optional)]
     #[schema(required = false)]
     pub asleep: Vec<Uuid>,
+    /// ID of the pool's witness container, once it has joined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub witness_container: Option<Uuid>,
 }
 
 /// Body of `PUT /v1/pool`.

@@ -121,6 +121,16 @@ impl HostInfo {
         Err(version_mismatch(name, "ldap", message))
     }
 
+    /// Refuses a witness container, if the agent would neither reach it nor keep it in the cluster configuration.
+    pub fn check_witness_container(&self, name: &str) -> Result<(), ApiError> {
+        if self.revision() >= ApiRevision::V0_5 {
+            return Ok(());
+        }
+
+        let message = format!("cannot use a witness container; upgrade the agent on {name}");
+        Err(version_mismatch(name, "witness_container", message))
+    }
+
     /// Returns whether the agent can carry out a batch that changes these hosts.
     pub fn can_run_batch(&self, mut hosts: impl Iterator<Item = Uuid>) -> bool {
         let peers = self.links.as_ref().map_or(&[][..], |network| &network.machines);

@@ -1279,6 +1279,29 @@ macro_rules! tables { ($expand:ident) => {
             responses: 200;
         }
 
+        /// Returns the state of the witness container as this host sees it, or `null` if the pool has none.
+        GET_WITNESS_CONTAINER: GET "/v1/failover/witness" () -> (Option<WitnessStatus>) {
+            client: witness_container "get the witness container" desktop;
+            responses: 200;
+        }
+
+        /// Returns the Compose file of a new witness container, which replaces any earlier one.
+        ///
+        /// This host then connects to the address until the container has joined, for up to 24 hours.
+        INVITE_WITNESS_CONTAINER: POST "/v1/failover/witness" () body(InviteWitness) -> WitnessInvitation {
+            client: invite_witness_container "add a witness container" desktop;
+            with: audit(AuditAction::WitnessInvite), timeout(SURVEY_TIMEOUT);
+            responses: 200, 409 "An agent is too old, or the quorum depends on the earlier witness",
+                422 "The address is invalid";
+        }
+
+        /// Removes the witness container. Idempotent.
+        REMOVE_WITNESS_CONTAINER: DELETE "/v1/failover/witness" () -> () {
+            client: remove_witness_container "remove the witness container" desktop;
+            with: audit(AuditAction::WitnessRemove);
+            responses: 204 "The pool has no witness container", 409 "The quorum depends on it";
+        }
+
         /// Returns what it would do if this host replaced another, and what prevents it. Changes nothing.
         PREVIEW_HOST_REPLACEMENT: POST "/v1/host-replacement/preview" () body(ReplaceHost) -> ReplacementPreview {
             client: preview_host_replacement "preview a host replacement" desktop;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::failover_rules::is_failover_suspended;
-use api::{HaState, HaStatus, PeerState};
+use api::{HaState, HaStatus, HostInfo, PeerState};
 use uuid::Uuid;
 
 use super::ObservedHost;
@@ -14,6 +14,8 @@ pub(super) struct ClusterHealth<'a> {
     ha: Option<&'a HaStatus>,
     /// The hosts that are up and in contact with the others.
     up: BTreeSet<Uuid>,
+    /// The witness container, if it votes or, without HA, has joined.
+    witness: Option<Uuid>,
 }
 
 impl<'a> ClusterHealth<'a> {
@@ -37,15 +39,24 @@ impl<'a> ClusterHealth<'a> {
         for host in ha.iter().flat_map(|status| &status.silent) {
             up.remove(host);
         }
-        Self { ha, up }
+        let witness = match ha {
+            Some(_) => connected().find_map(HostInfo::voting_witness),
+            None => connected().find_map(HostInfo::joined_witness),
+        };
+        Self { ha, up, witness }
     }
 
     pub fn is_up(&self, host: Uuid) -> bool {
         self.up.contains(&host)
     }
 
-    pub fn up_count(&self) -> usize {
-        self.up.len()
+    fn can_vote(&self, voter: Uuid) -> bool {
+        self.is_up(voter) || self.witness == Some(voter)
+    }
+
+    /// Returns how many voters HA could have.
+    pub fn possible_voters(&self) -> usize {
+        self.up.len() + usize::from(self.witness.is_some())
     }
 
     /// Returns the pool's HA state, or `None` if HA is disabled.
@@ -57,7 +68,7 @@ impl<'a> ClusterHealth<'a> {
     pub fn keeps_quorum(&self, failed: Uuid) -> bool {
         self.ha.is_some_and(|status| {
             let voters = status.machines.iter();
-            let remaining = voters.filter(|voter| **voter != failed && self.is_up(**voter));
+            let remaining = voters.filter(|voter| **voter != failed && self.can_vote(**voter));
             status.state != HaState::CutOff && remaining.count() * 2 > status.machines.len()
         })
     }
@@ -76,6 +87,6 @@ impl<'a> ClusterHealth<'a> {
             .ha
             .iter()
             .flat_map(|status| status.machines.iter().chain(&status.silent));
-        hosts.copied().filter(|host| !self.is_up(*host))
+        hosts.copied().filter(|host| !self.can_vote(*host))
     }
 }

@@ -550,7 +550,7 @@ impl<'a> HostFailure<'a> {
                     _ => add_host,
                 })
             }
-            RecoveryGap::HaDisabled => match STORE_HOSTS_MIN.saturating_sub(self.cluster.up_count()) {
+            RecoveryGap::HaDisabled => match STORE_HOSTS_MIN.saturating_sub(self.cluster.possible_voters()) {
                 0 => RecoveryFix::EnableHa,
                 missing => self.start_peer().unwrap_or(RecoveryFix::AddHosts {
                     count: u32::try_from(missing).unwrap_or(u32::MAX),

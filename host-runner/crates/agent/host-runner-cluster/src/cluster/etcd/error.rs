@@ -55,6 +55,22 @@ pub enum StoreError {
         /// The installed version.
         found: EtcdVersion,
     },
+    /// The address of a witness container cannot be parsed.
+    #[error(
+        "cannot add the witness container: its address must be a name or an IP address, with an optional port, such as 192.168.1.5 or nas:7777"
+    )]
+    InvalidWitnessAddress,
+    /// The store has no quorum without the witness container.
+    #[error(
+        "cannot remove or replace the witness container: HA would lose its quorum; bring back or replace the voting host that is down, or disable HA"
+    )]
+    WitnessNeeded,
+    /// The container was given something else than a join code.
+    #[error("cannot start the witness: its join code is incomplete; copy the whole Compose file from the console")]
+    InvalidWitnessCode,
+    /// The container cannot listen, or handle signals.
+    #[error("cannot start the witness: {0}")]
+    WitnessStart(io::Error),
     /// The kernel does not report the time since boot.
     #[error("this host has no clock that advances during suspend")]
     NoClock,
@@ -112,7 +128,8 @@ impl StoreError {
                 .with("remedy", UPGRADE_REMEDY),
             Self::ClusterNetwork(error) => error.to_api(),
             Self::File(error) => error.to_api(),
-            Self::AlreadyEnabled => ApiError::new(ErrorCode::WrongState, self.to_string()),
+            Self::InvalidWitnessAddress | Self::InvalidWitnessCode => ApiError::new(ErrorCode::InvalidRequest, self.to_string()),
+            Self::AlreadyEnabled | Self::WitnessNeeded => ApiError::new(ErrorCode::WrongState, self.to_string()),
             Self::Unreachable { .. } => ApiError::new(ErrorCode::Unreachable, self.to_string()),
             _ => ApiError::new(ErrorCode::Internal, self.to_string()),
         }

@@ -11,21 +11,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::MemberStatus;
 use super::members::{EtcdMember, JoinStep, join_step, removal_change, with_rejoined_member};
-use super::server::{self, EtcdConfig, EtcdStatus, InitialCluster, member_name, peer_url};
+use super::server::{self, EtcdConfig, EtcdStatus, InitialCluster, RESTART_STAGGER};
 use super::{
-    ClusterStore, EtcdClient, StoreError, StoreHealth, StoreStatus, check_installed_etcd, decode_certificate,
-    etcd_members, lock, version,
+    ClusterStore, EtcdClient, StoreError, StoreHealth, StoreStatus, bootstrap_cluster, check_installed_etcd, elects_quickly,
+    etcd_members, host_name, lock, trusted_certificates, version,
 };
 use crate::cluster::mesh::EtcdCredentials;
-use crate::network::HostSubnet;
 use crate::sys::periodic::{BackgroundTask, Periodic};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the members are checked while all of them vote.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Delay between members' restarts when the trusted certificates change. Restarting all of them together
-/// would lose the quorum.
-const RESTART_STAGGER: Duration = Duration::from_secs(15);
 /// Exits of the local etcd, without a vote in between, after which its data is considered corrupt.
 const EXITS_BEFORE_REJOIN: u32 = 3;
 /// How long a member may be without a vote while others have one. It covers every member's restart.
@@ -74,23 +70,28 @@ struct LocalMember<'a> {
 }
 
 impl ClusterStore {
-    /// Reconciles this host's etcd until `cancel` fires. The etcd process outlives the agent.
+    /// Reconciles this host's etcd and its link to the witness container until `cancel` fires. The etcd process
+    /// outlives the agent.
     pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
         Box::pin(async move {
-            let mut history = PassHistory::default();
-            let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
-            while schedule.next_pass_or(self.wake.notified()).await
-                && let Some(result) = cancel
-                    .run_until_cancelled(Box::pin(self.reconcile(&mut history)))
-                    .await
-            {
-                if let Err(error) = result {
-                    let reason = error.to_api().message;
-                    tracing::debug!(reason, "cluster store is not available yet");
-                    *lock(&self.status) = StoreStatus::Unknown(Some(reason));
-                }
-            }
+            tokio::join!(self.maintain_member(&cancel), self.maintain_witness_link(&cancel));
         })
+    }
+
+    async fn maintain_member(&self, cancel: &CancellationToken) {
+        let mut history = PassHistory::default();
+        let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, cancel);
+        while schedule.next_pass_or(self.wake.notified()).await
+            && let Some(result) = cancel
+                .run_until_cancelled(Box::pin(self.reconcile(&mut history)))
+                .await
+        {
+            if let Err(error) = result {
+                let reason = error.to_api().message;
+                tracing::debug!(reason, "cluster store is not available yet");
+                *lock(&self.status) = StoreStatus::Unknown(Some(reason));
+            }
+        }
     }
 
     async fn reconcile(&self, history: &mut PassHistory) -> Result<(), StoreError> {
@@ -123,11 +124,9 @@ impl ClusterStore {
                 pool_id: pool.id.to_string(),
                 credentials: &credentials,
                 number: member.number,
-                trusted_certificates: pool.active_members().filter_map(decode_certificate).collect(),
-                elects_quickly: pool
-                    .upkeep
-                    .as_ref()
-                    .is_some_and(|settings| settings.fast_failover),
+                trusted_certificates: trusted_certificates(&pool),
+                elects_quickly: elects_quickly(&pool),
+                proxy: None,
             };
             let (store, pool, client, history) = (self, &pool, &*client, &mut *history);
             let pass = LocalMember {
@@ -333,23 +332,4 @@ impl LocalMember<'_> {
         }
         Err(StoreError::NotAdded)
     }
-}
-
-/// Lists the initial members, including those that have left the pool since: the others started with them.
-fn bootstrap_cluster(pool: &ClusterConfig, store: &ClusterStoreConfig) -> InitialCluster {
-    let mut pool = pool.clone();
-    for member in &mut pool.members {
-        member.left = false;
-    }
-    let entries = store.machines.iter().filter_map(|host| {
-        let url = peer_url(HostSubnet::for_host(&pool, *host)?.mesh_address());
-        Some(format!("{}={url}", member_name(pool.member(*host)?.number)))
-    });
-    InitialCluster::New(entries.collect())
-}
-
-fn host_name(pool: &ClusterConfig, host: uuid::Uuid) -> String {
-    pool.member(host)
-        .map(|member| member.name.clone())
-        .unwrap_or_default()
 }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::Ipv4Addr;
 
-use api::{ClusterStoreConfig, STORE_HOSTS_MIN};
+use api::{ClusterStoreConfig, STORE_HOSTS_MIN, WitnessContainer};
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -154,6 +154,7 @@ pub fn with_rejoined_member(store: &ClusterStoreConfig, host: Uuid) -> ClusterSt
         machines: store.machines.clone(),
         since: Some(store.initial_generation()),
         joined: others.chain([host]).collect(),
+        witness: store.witness.clone(),
     }
 }
 
@@ -175,6 +176,7 @@ pub fn with_replaced_member(
         machines: others(&store.machines),
         since: Some(store.initial_generation()),
         joined: others(&store.joined),
+        witness: store.witness.clone(),
     }
 }
 
@@ -192,6 +194,21 @@ pub fn with_added_members(store: &ClusterStoreConfig, candidates: &[Uuid]) -> Cl
         since: Some(store.initial_generation()),
         machines: [store.machines.as_slice(), &added].concat(),
         joined: [store.joined.as_slice(), &added].concat(),
+        witness: store.witness.clone(),
+    }
+}
+
+/// Returns the configuration with another witness container, or none. The vote of the earlier one becomes a vacancy, like
+/// that of a host that has left.
+pub fn with_witness(store: &ClusterStoreConfig, witness: Option<WitnessContainer>) -> ClusterStoreConfig {
+    if store.witness.as_deref() == witness.as_ref() {
+        return store.clone();
+    }
+    ClusterStoreConfig {
+        generation: store.generation.saturating_add(1),
+        since: Some(store.initial_generation()),
+        witness: witness.map(Box::new),
+        ..store.clone()
     }
 }
 
@@ -204,6 +221,7 @@ pub fn recovered_store(lost: &ClusterStoreConfig, mut survivors: Vec<Uuid>) -> C
     ClusterStoreConfig {
         generation: lost.generation.saturating_add(RECOVERY_GENERATION_STEP),
         machines: survivors,
+        witness: lost.witness.clone(),
         ..ClusterStoreConfig::default()
     }
 }
@@ -214,6 +232,7 @@ pub fn recreated_store(old: &ClusterStoreConfig) -> ClusterStoreConfig {
     ClusterStoreConfig {
         generation: old.generation.saturating_add(RECOVERY_GENERATION_STEP),
         machines: old.machines.clone(),
+        witness: old.witness.clone(),
         ..ClusterStoreConfig::default()
     }
 }
@@ -340,6 +359,37 @@ mod tests {
             with_replaced_member(&after, replacement, failed).initial_generation(),
             3
         );
+    }
+
+    #[test]
+    fn witness_starts_no_new_store_and_outlasts_every_change() {
+        let before = ClusterStoreConfig {
+            generation: 3,
+            machines: ids(&[1, 2, 9]),
+            ..ClusterStoreConfig::default()
+        };
+        let witness = WitnessContainer {
+            id: Uuid::from_u128(8),
+            address: "nas:7777".to_owned(),
+            invited_by: Uuid::from_u128(1),
+            invited_at: api::Timestamp::default(),
+            code_digest: String::new(),
+            certificate: None,
+        };
+
+        let store = with_witness(&before, Some(witness));
+        assert_eq!((store.generation, store.initial_generation()), (4, 3));
+        assert_eq!(with_witness(&before, None), before);
+
+        let recovered = recovered_store(&store, ids(&[1]));
+        for changed in [
+            with_rejoined_member(&store, Uuid::from_u128(1)),
+            with_replaced_member(&store, Uuid::from_u128(9), Uuid::from_u128(8)),
+            with_added_members(&recovered, &ids(&[3, 8])),
+            recreated_store(&store),
+        ] {
+            assert_eq!(changed.witness, store.witness);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //!
 //! The cluster configuration says which hosts are members. Each of them [runs its own etcd](local_member)
 //! whatever has become of the others, and the HA leader brings etcd's [member list](members) in line.
+//! One member may be the [witness] container instead of a host.
 
 mod client;
 mod error;
@@ -19,6 +20,7 @@ mod local_member;
 mod members;
 mod server;
 mod version;
+mod witness;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -34,11 +36,14 @@ use uuid::Uuid;
 pub use self::client::{EtcdClient, StoreContents, TxnCondition, TxnWrite};
 pub use self::error::StoreError;
 pub use self::version::check_installed_etcd;
+pub use self::witness::container::run as run_witness_container;
 
 use self::client::MemberStatus;
 use self::members::{
     EtcdMember, next_change, recovered_store, recreated_store, with_added_members, with_replaced_member,
 };
+use self::server::{InitialCluster, member_name, peer_url};
+use self::witness::link::WitnessLink;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::host::HostInfoCache;
 use crate::network::HostSubnet;
@@ -82,6 +87,7 @@ pub struct ClusterStore {
     applied: Mutex<Vec<EtcdMember>>,
     /// Whether this host's etcd was found to be too old to be a member.
     is_too_old: AtomicBool,
+    witness_link: Mutex<WitnessLink>,
     wake: Notify,
 }
 
@@ -100,6 +106,7 @@ impl ClusterStore {
             health: Mutex::default(),
             applied: Mutex::default(),
             is_too_old: AtomicBool::new(false),
+            witness_link: Mutex::default(),
             wake: Notify::new(),
         }
     }
@@ -145,6 +152,7 @@ impl ClusterStore {
             ClusterStoreConfig {
                 generation: before.generation.saturating_add(1),
                 machines: hosts,
+                witness: before.witness.clone(),
                 ..ClusterStoreConfig::default()
             }
         })?;
@@ -306,7 +314,11 @@ fn etcd_members(pool: &ClusterConfig, store: &ClusterStoreConfig) -> Vec<EtcdMem
 
 /// Decodes a member's etcd certificate, or returns `None` if it is missing or malformed.
 fn decode_certificate(member: &PoolMember) -> Option<Vec<u8>> {
-    let text = member.link.as_ref()?.store_certificate.as_ref()?;
+    decode_der(member.link.as_ref()?.store_certificate.as_ref()?)
+}
+
+/// Decodes a Base64-encoded certificate, or returns `None` if it is malformed.
+fn decode_der(text: &str) -> Option<Vec<u8>> {
     let der = STANDARD.decode(text).ok()?;
     // A malformed certificate would keep etcd from starting.
     let is_sequence = der.starts_with(&[0x30, 0x82]) && der.len() > 4;
@@ -316,8 +328,47 @@ fn decode_certificate(member: &PoolMember) -> Option<Vec<u8>> {
     (is_sequence && length + 4 == der.len()).then_some(der)
 }
 
-/// Describes a host as an etcd member.
+/// Returns the certificates of all that may connect to a host's etcd.
+fn trusted_certificates(pool: &ClusterConfig) -> Vec<Vec<u8>> {
+    let of_hosts = pool.active_members().filter_map(decode_certificate);
+    let witness = pool.witness_container().and_then(witness::to_member);
+    of_hosts.chain(witness.map(|member| member.certificate)).collect()
+}
+
+fn elects_quickly(pool: &ClusterConfig) -> bool {
+    pool.upkeep.as_ref().is_some_and(|settings| settings.fast_failover)
+}
+
+/// Lists the initial members, including those that have left the pool since: the others started with them.
+fn bootstrap_cluster(pool: &ClusterConfig, store: &ClusterStoreConfig) -> InitialCluster {
+    let mut pool = pool.clone();
+    for member in &mut pool.members {
+        member.left = false;
+    }
+    let entries = store.machines.iter().filter_map(|host| {
+        let (number, address) = if pool.joined_witness() == Some(*host) {
+            (witness::MEMBER_NUMBER, witness::etcd_address(*host))
+        } else {
+            (pool.member(*host)?.number, HostSubnet::for_host(&pool, *host)?.mesh_address())
+        };
+        Some(format!("{}={}", member_name(number), peer_url(address)))
+    });
+    InitialCluster::New(entries.collect())
+}
+
+fn host_name(pool: &ClusterConfig, host: Uuid) -> String {
+    pool.member(host)
+        .map(|member| member.name.clone())
+        .unwrap_or_default()
+}
+
+/// Describes a host or the witness container as an etcd member.
 fn to_etcd_member(pool: &ClusterConfig, host: Uuid) -> Result<EtcdMember, StoreError> {
+    let witness = pool.witness_container().and_then(witness::to_member);
+    if let Some(witness) = witness.filter(|witness| witness.host == host) {
+        return Ok(witness);
+    }
+
     let member = pool.member(host);
     let not_joined = || StoreError::NotJoined {
         host: member.map_or_else(|| "a host".to_owned(), |member| member.name.clone()),

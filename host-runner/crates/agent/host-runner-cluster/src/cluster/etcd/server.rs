@@ -1,15 +1,17 @@
-//! Runs this host's etcd process. It has its own directory, ports and certificates, so it can coexist with
+//! Runs the etcd process of a host or of the witness container. It has its own directory, ports and certificates, so it can coexist with
 //! any other etcd on the host.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustix::thread::set_current_timer_slack;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{StoreError, exit_reason};
@@ -62,6 +64,9 @@ const ENVIRONMENT: [(&str, &str); 10] = [
 /// Timer slack for the etcd process. After each wake-up, a Go runtime thread polls every 20 µs for a while,
 /// which is a third of an idle etcd's CPU time. Source: prctl(2), `PR_SET_TIMERSLACK`.
 const TIMER_SLACK_NS: u64 = 5_000_000;
+/// Delay between members' restarts when the trusted certificates change. Restarting all of them together
+/// would lose the quorum.
+pub const RESTART_STAGGER: Duration = Duration::from_secs(15);
 
 /// The desired configuration of this host's etcd.
 #[derive(Debug)]
@@ -78,10 +83,13 @@ pub struct EtcdConfig<'a> {
     pub trusted_certificates: Vec<Vec<u8>>,
     /// Whether an election must fit into the leases of fast failover.
     pub elects_quickly: bool,
+    /// The proxy through which a member outside the cluster network reaches the others.
+    pub proxy: Option<SocketAddrV4>,
 }
 
 /// The members that etcd starts with if it has no data, as `name=url` entries.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum InitialCluster {
     /// A cluster to bootstrap. Every member must be given the same entries.
     New(Vec<String>),
@@ -185,6 +193,12 @@ pub async fn start(
         .current_dir(generation_dir)
         .env_clear()
         .envs(ENVIRONMENT);
+    if let Some(proxy) = config.proxy {
+        // Relayed peers do not come from the addresses in their certificates, which etcd still has to trust.
+        command
+            .env("HTTPS_PROXY", format!("http://{proxy}"))
+            .env("ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true");
+    }
     // A child inherits the timer slack of the spawning thread. Failing to set it only costs CPU time.
     let _best_effort = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
     let started = daemon(dir).start(command);
@@ -200,6 +214,11 @@ pub fn explain_exit(dir: &Path) -> String {
 /// Returns the last line of etcd's log.
 pub fn log_tail(dir: &Path) -> String {
     last_log_line(&log_path(dir)).unwrap_or_else(|| "no log output".to_owned())
+}
+
+/// Stops etcd and keeps its data.
+pub async fn stop(dir: &Path) {
+    daemon(dir).stop().await;
 }
 
 /// Stops etcd and deletes its data.

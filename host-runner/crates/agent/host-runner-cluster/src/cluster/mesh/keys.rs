@@ -56,7 +56,11 @@ pub struct EtcdCredentials {
 }
 
 impl EtcdCredentials {
-    fn generate(host: Uuid, address: Ipv4Addr) -> Result<Self, ClusterNetworkError> {
+    /// Generates a key and its self-signed certificate.
+    ///
+    /// # Errors
+    /// Fails if the system has no source of randomness.
+    pub fn generate(host: Uuid, address: Ipv4Addr) -> Result<Self, ClusterNetworkError> {
         let key = generate_tls_key()?;
         let mut params =
             CertificateParams::new(vec![address.to_string(), host.to_string()]).map_err(certificate_error)?;

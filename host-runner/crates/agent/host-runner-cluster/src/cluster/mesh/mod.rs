@@ -58,7 +58,7 @@ pub use self::error::ClusterNetworkError;
 pub use self::keys::{EtcdCredentials, fingerprint};
 pub use self::peer_api::{PeerIdentity, PeerRouters};
 pub use self::standing::{PoolStanding, RemovedFromPool};
-pub use self::tls::{PinnedCertificates, client_config_from_der};
+pub use self::tls::{PinnedCertificates, client_config_from_der, server_config_from_der};
 
 use self::announcements::Announcements;
 use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_endpoints};

@@ -146,11 +146,25 @@ pub fn server_config(
     keys: &MeshKeys,
     pinned: Arc<PinnedCertificates>,
 ) -> Result<Arc<ServerConfig>, ClusterNetworkError> {
+    server_config_from_der(keys.certificate(), keys.certificate_key(), pinned)
+}
+
+/// Builds a server configuration from any certificate and private key, both in DER format.
+///
+/// # Errors
+/// Fails if the key does not match the certificate.
+pub fn server_config_from_der(
+    certificate: Vec<u8>,
+    key: Vec<u8>,
+    pinned: Arc<PinnedCertificates>,
+) -> Result<Arc<ServerConfig>, ClusterNetworkError> {
     let provider = Arc::clone(&pinned.provider);
+    let chain = vec![CertificateDer::from(certificate)];
+    let private = PrivatePkcs8KeyDer::from(key);
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map(|config| config.with_client_cert_verifier(pinned))
-        .and_then(|config| config.with_single_cert(certificate_chain(keys), private_key(keys).into()));
+        .and_then(|config| config.with_single_cert(chain, private.into()));
     config.map(Arc::new).map_err(certificate_error)
 }
 
@@ -184,14 +198,6 @@ pub fn client_config_from_der(
         .map(|config| config.dangerous().with_custom_certificate_verifier(pinned))
         .and_then(|config| config.with_client_auth_cert(chain, private.into()));
     config.map_err(certificate_error)
-}
-
-fn certificate_chain(keys: &MeshKeys) -> Vec<CertificateDer<'static>> {
-    vec![CertificateDer::from(keys.certificate())]
-}
-
-fn private_key(keys: &MeshKeys) -> PrivatePkcs8KeyDer<'static> {
-    PrivatePkcs8KeyDer::from(keys.certificate_key())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the signature must fit `map_err`")]

@@ -186,6 +186,7 @@ impl IncidentRecorder {
             .collect();
         seen.outages.retain(|id, _| seen.members.contains_key(id));
         seen.voters = (pool.store.as_ref()).map_or(Vec::new(), |store| store.machines.clone());
+        seen.voting_witness = host.voting_witness();
         seen.reports = self.reports(&host).await;
         seen.register = self
             .mesh

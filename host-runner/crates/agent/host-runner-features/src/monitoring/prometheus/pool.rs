@@ -33,6 +33,7 @@ fn collect_ha(out: &mut Exposition, host: &HostInfo) {
         .gauge("ha_enabled", "Whether HA is enabled for the pool.", |host| {
             host.failover.is_some()
         });
+    let missing_witness = host.joined_witness().filter(|_| host.voting_witness().is_none());
     let mut group = out.for_one(host.failover.as_ref());
     group.gauge(
         "ha_quorum",
@@ -51,7 +52,7 @@ fn collect_ha(out: &mut Exposition, host: &HostInfo) {
         |ha| {
             ha.machines
                 .iter()
-                .filter(|&voter| ha.silent.contains(voter))
+                .filter(|&voter| ha.silent.contains(voter) || missing_witness == Some(*voter))
                 .count()
         },
     );
