@@ -23,7 +23,10 @@ pub async fn enable(
         let checked = check_installed_etcd(&host.hostname).await;
         checked.map_err(|error| ErrorResponse::from(error.to_api()))?;
     }
-    if host.joined_witness().is_some_and(|witness| request.machines.contains(&witness)) {
+    if host
+        .joined_witness()
+        .is_some_and(|witness| request.machines.contains(&witness))
+    {
         check_agents_support_witness(&api).await?;
     }
 
@@ -51,7 +54,10 @@ pub async fn invite_witness(
 ) -> Result<Json<WitnessInvitation>, ErrorResponse> {
     check_agents_support_witness(&api).await?;
 
-    let invitation = api.ha.store().invite_witness(&request.address, Uuid::now_v7(), rand::random());
+    let invitation = api
+        .ha
+        .store()
+        .invite_witness(&request.address, Uuid::now_v7(), rand::random());
     Ok(Json(invitation.map_err(|error| error.to_api())?))
 }
 

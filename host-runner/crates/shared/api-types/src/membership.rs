@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::{
-    Author, CERTIFICATE_CHARS_MAX, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, IngressGateway, MEMBER_ADDRESSES_MAX,
-    MergedByField, OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation,
-    PoolMember, PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress, merge_copies,
+    Author, CERTIFICATE_CHARS_MAX, ClusterConfig, HOST_NUMBER_MAX, HostSuspension, IngressGateway,
+    MEMBER_ADDRESSES_MAX, MergedByField, OverruledChange, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig,
+    PoolAutomation, PoolMember, PoolToken, STORE_HOSTS_MAX, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, ingress,
+    merge_copies,
 };
 
 /// By this factor a list may exceed its limit. Full lists of hosts that were apart must still be able to merge.

@@ -26,7 +26,11 @@ pub struct Candidate {
 /// container votes if the hosts are too few.
 pub fn choose_voters(mut candidates: Vec<Candidate>, witness: Option<Uuid>) -> Result<Vec<Uuid>, usize> {
     candidates.sort();
-    let mut voters: Vec<Uuid> = candidates.iter().map(|candidate| candidate.id).chain(witness).collect();
+    let mut voters: Vec<Uuid> = candidates
+        .iter()
+        .map(|candidate| candidate.id)
+        .chain(witness)
+        .collect();
     if voters.len() < STORE_HOSTS_MIN {
         return Err(candidates.len());
     }
@@ -72,7 +76,8 @@ mod tests {
         assert_eq!(voters(3).unwrap(), [2, 1, 0].map(Uuid::from_u128));
         assert_eq!(voters(2), Err(2));
 
-        let with_witness = |count: usize| choose_voters(candidates[..count].to_vec(), Some(Uuid::from_u128(9)));
+        let with_witness =
+            |count: usize| choose_voters(candidates[..count].to_vec(), Some(Uuid::from_u128(9)));
         assert_eq!(with_witness(3), voters(3));
         assert_eq!(with_witness(2).unwrap(), [1, 0, 9].map(Uuid::from_u128));
         assert_eq!(with_witness(1), Err(1));

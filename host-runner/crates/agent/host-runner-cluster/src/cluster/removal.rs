@@ -108,7 +108,12 @@ impl RemovalFacts {
             return Ok(());
         }
         let witness = pool.joined_witness();
-        let others = || self.reachable.iter().chain(&witness).filter(|host| **host != member.machine);
+        let others = || {
+            self.reachable
+                .iter()
+                .chain(&witness)
+                .filter(|host| **host != member.machine)
+        };
         // A replacement that has not caught up yet responds, but has no vote.
         let votes = |host: &&Uuid| {
             voters.contains(host) && self.voting.as_ref().is_none_or(|voting| voting.contains(host))

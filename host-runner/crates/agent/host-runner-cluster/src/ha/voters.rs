@@ -50,7 +50,9 @@ impl HaManager {
         // The witness sends no heartbeats. It comes last, because a host is the better voter.
         let witness = pool.joined_witness();
         let witness_trouble = witness.and_then(|witness| self.store.witness_trouble(witness));
-        let witness_absence = witness_trouble.as_ref().map_or(Duration::ZERO, |(absence, _)| *absence);
+        let witness_absence = witness_trouble
+            .as_ref()
+            .map_or(Duration::ZERO, |(absence, _)| *absence);
         eligible.extend(witness);
         reachable.extend(witness.filter(|_| witness_trouble.is_none()));
 
@@ -72,7 +74,12 @@ impl HaManager {
         let unavailable = witness_trouble
             .filter(|_| is_leader && witness_absence >= WITNESS_ALERT_DELAY)
             .map(|(_, reason)| Problem::WitnessUnavailable { reason });
-        self.set_problems([failing, missing, unavailable, watchdog].into_iter().flatten().collect());
+        self.set_problems(
+            [failing, missing, unavailable, watchdog]
+                .into_iter()
+                .flatten()
+                .collect(),
+        );
 
         // One host changes the membership, and not during what looks like a network failure.
         if !is_leader || assessment.is_failover_suspended {
@@ -80,7 +87,11 @@ impl HaManager {
         }
 
         let absence = |voter| {
-            if Some(voter) == witness { witness_absence } else { ack.tracker.absent_for(voter, ack.read_at) }
+            if Some(voter) == witness {
+                witness_absence
+            } else {
+                ack.tracker.absent_for(voter, ack.read_at)
+            }
         };
         if let Some((missing, replacement)) = choose_replacement(voters, &eligible, &reachable, absence) {
             tracing::warn!(%missing, %replacement, "replacing a missing voting member of the cluster store");

@@ -134,7 +134,8 @@ impl PoolSurvey {
     /// Fails unless the cluster store keeps its quorum without `old`.
     pub fn check_can_spare(&self, old: Uuid) -> Result<(), ReplacementError> {
         let is_witness = |voter: Uuid| self.pool.joined_witness() == Some(voter);
-        let members = || (self.voters().iter()).filter(|host| self.pool.member(**host).is_some() || is_witness(**host));
+        let members =
+            || (self.voters().iter()).filter(|host| self.pool.member(**host).is_some() || is_witness(**host));
         let is_majority = |counts: &dyn Fn(Uuid) -> bool| {
             members().filter(|host| **host != old && counts(**host)).count() > members().count() / 2
         };
@@ -142,14 +143,16 @@ impl PoolSurvey {
             return Ok(());
         }
         // A voting host answers this one only once it trusts its certificate.
-        Err(if is_majority(&|host| self.snapshot(host).is_some() || is_witness(host)) {
-            ReplacementError::NotVoting {
-                host: self.name(self.local),
-                reason: "the voting hosts restart etcd in turn to trust it".to_owned(),
-            }
-        } else {
-            ReplacementError::VoteNeeded { host: self.name(old) }
-        })
+        Err(
+            if is_majority(&|host| self.snapshot(host).is_some() || is_witness(host)) {
+                ReplacementError::NotVoting {
+                    host: self.name(self.local),
+                    reason: "the voting hosts restart etcd in turn to trust it".to_owned(),
+                }
+            } else {
+                ReplacementError::VoteNeeded { host: self.name(old) }
+            },
+        )
     }
 
     /// Describes a replacement. `ownerless` are the replicas of the old host's instances.

@@ -1,6 +1,8 @@
 //! Arguments of `millpondctl ha`.
 
-use clap::Subcommand;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
 
 use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 
@@ -17,7 +19,7 @@ pub enum HaCommand {
     },
     /// Enable HA, which restarts the replicated instances of a failed host
     ///
-    /// Needs three hosts on the cluster network. They install etcd from their distribution's packages.
+    /// Needs three hosts on the cluster network, or two and a witness container. The hosts install etcd from their distribution's packages.
     #[command(after_long_help = include_str!("topics/ha.txt"))]
     Enable {
         #[command(flatten)]
@@ -60,4 +62,51 @@ pub enum HaCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
+    /// Manage the witness container, with which a NAS casts the third vote for two hosts
+    #[command(after_long_help = include_str!("topics/witness.txt"))]
+    Witness {
+        #[command(subcommand)]
+        command: WitnessCommand,
+    },
+}
+
+/// Subcommands of `ha witness`.
+#[derive(Debug, Subcommand)]
+pub enum WitnessCommand {
+    /// Print the Compose file of a new witness container, which replaces any earlier one
+    Add {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Name or IP address of the NAS, with a port unless that is 7777
+        #[arg(value_name = "ADDRESS")]
+        address: String,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Show whether the witness container has joined and votes
+    Show {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Remove the witness container from the pool
+    Remove {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+}
+
+/// Arguments of the witness container's program.
+#[derive(Debug, Args)]
+pub struct WitnessArgs {
+    /// Directory for the key and etcd's data
+    pub volume: PathBuf,
+    /// The join code
+    #[arg(long, env = "MILLPOND_WITNESS_CODE", hide_env_values = true)]
+    pub code: String,
 }

@@ -99,7 +99,7 @@ pub use disk::{DiskCommand, EraseArgs};
 pub use domain::{DnsProviderChoice, DomainCommand, DomainSetArgs, NameArgs, NameCommand, NamePublishArgs};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use guest_session::{FileCommand, GuestPath, InstanceExecArgs, TerminalArgs};
-pub use ha::HaCommand;
+pub use ha::{HaCommand, WitnessArgs, WitnessCommand};
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{
     HostAddArgs, HostCommand, HostDrainArgs, HostInstallArgs, HostNameArgs, HostPowerArgs, HostReplaceArgs,
@@ -305,6 +305,9 @@ pub enum Command {
     /// Feed the host's watchdog (started by the agent while HA-protected guests run)
     #[command(hide = true)]
     Watchdog(WatchdogArgs),
+    /// Vote in a pool's cluster store (the program of the witness container)
+    #[command(hide = true)]
+    Witness(WitnessArgs),
     /// Check this host's capabilities and show how to fix problems
     ///
     /// While the agent runs, members of the group `millpond` need no sudo for this.

@@ -13,7 +13,7 @@ use super::output::{OnHost, confirm, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, print, print_notice};
+use super::{CommandError, print, print_notice, witness};
 use crate::args::{CommonArgs, ConfirmArgs, HaCommand, JsonArgs, WaitArgs};
 
 /// Runs an `ha` subcommand.
@@ -34,7 +34,15 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
             if let Some(waiter) = Waiter::if_requested(wait) {
                 wait_for_hosts(waiter, &agent, "HA to become ready", is_ready).await?;
             }
-            let names: Vec<String> = voters.into_iter().map(|voter| agent.name_of(voter)).collect();
+            let witness = agent.entry_info().joined_witness();
+            let name_of = |voter| {
+                if Some(voter) == witness {
+                    "the witness container".to_owned()
+                } else {
+                    agent.name_of(voter)
+                }
+            };
+            let names: Vec<String> = voters.into_iter().map(name_of).collect();
             print_notice(&format!(
                 "enabled HA, with the cluster store on {}",
                 names.join(", ")
@@ -74,13 +82,16 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
         HaCommand::Status { target, output } => {
             status(&AgentClient::connect(common, &target).await?, output).await?;
         }
+        HaCommand::Witness { command } => Box::pin(witness::run(common, command)).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the named hosts, or else the current voters, or else hosts that respond.
 async fn choose_voters(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid>, RequestError> {
-    let current = agent.fetch_pool().await?.store.unwrap_or_default().machines;
+    let pool = agent.fetch_pool().await?;
+    let witness = pool.joined_witness();
+    let current = pool.store.unwrap_or_default().machines;
     if !names.is_empty() {
         let named = names
             .iter()
@@ -102,9 +113,9 @@ async fn choose_voters(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid
         name: host.host_name().to_owned(),
         id: info.id,
     });
-    pool_ops::ha::choose_voters(candidates.collect()).map_err(|found| {
+    pool_ops::ha::choose_voters(candidates.collect(), witness).map_err(|found| {
         let message = format!(
-            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {found}; add hosts with `millpondctl host add`"
+            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {found}; add hosts with `millpondctl host add`, or to two hosts a NAS with `millpondctl ha witness add`"
         );
         RequestError::Failed(ApiError::new(ErrorCode::WrongState, message))
     })
@@ -166,7 +177,10 @@ async fn wait_for_hosts(
 fn is_ready(host: &HostInfo, reachable: &[Uuid]) -> bool {
     host.failover.as_ref().is_some_and(|ha| {
         let votes = |voter| ha.voting.as_ref().is_none_or(|voting| voting.contains(voter));
-        let mut voters = ha.machines.iter().filter(|voter| reachable.contains(voter));
+        let mut voters = ha
+            .machines
+            .iter()
+            .filter(|voter| reachable.contains(voter) || host.joined_witness() == Some(**voter));
         ha.state == HaState::Ready && voters.all(votes)
     })
 }
@@ -224,7 +238,27 @@ async fn status(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandErro
             ha.trouble.as_deref().unwrap_or_default(),
         ]);
     }
-    Ok(print(&table.to_string())?)
+    print(&table.to_string())?;
+
+    if agent.entry_info().joined_witness().is_some() {
+        print_votes_with_witness(agent).await?;
+    }
+    Ok(())
+}
+
+/// Prints how many voters vote, which the rows of the hosts do not tell if there is a witness container.
+async fn print_votes_with_witness(agent: &AgentClient) -> Result<(), CommandError> {
+    let status = agent.client.witness_container(&agent.context).await;
+    let status = status.map_err(|err| agent.wrap_error(err))?;
+    if let (Some(status), Some(ha)) = (status, &agent.entry_info().failover) {
+        print(&format!(
+            "{} of {} voters; witness container {}",
+            ha.voting.as_ref().map_or(0, Vec::len),
+            ha.machines.len(),
+            witness::describe(&status)
+        ))?;
+    }
+    Ok(())
 }
 
 pub(super) fn describe_state(state: HaState) -> &'static str {

@@ -91,6 +91,7 @@ mod ups;
 mod user;
 mod wait;
 mod web_console;
+mod witness;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -188,8 +189,11 @@ pub fn run_with(cli: Cli, agent: Agent) -> LocalBoxFuture<'static, ExitCode> {
 }
 
 async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
-    let manages_guests = matches!(cli.command, Command::Serve(_) | Command::Guests { .. });
-    init_logging(cli.common.log_format, manages_guests);
+    let is_service = matches!(
+        cli.command,
+        Command::Serve(_) | Command::Guests { .. } | Command::Witness(_)
+    );
+    init_logging(cli.common.log_format, is_service);
     PRINTS_OUTCOME.store(cli.common.prints_outcome, Ordering::Relaxed);
     let result = match cli.command {
         Command::Lab { command } => Box::pin(lab::run(&cli.common, command)).await,
@@ -202,6 +206,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::Guard(guard_args) => Ok(run_guard(&guard_args)),
         Command::LoopbackFilter(filter_args) => Ok(run_loopback_filter(&filter_args)),
         Command::Watchdog(watchdog_args) => run_watchdog(&cli.common, &watchdog_args).await,
+        Command::Witness(args) => Box::pin(witness::serve(&args)).await,
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
@@ -307,8 +312,8 @@ fn error_chain(error: &dyn Error) -> String {
     text
 }
 
-fn init_logging(format: LogFormat, manages_guests: bool) {
-    let level = if manages_guests { "info" } else { "warn" };
+fn init_logging(format: LogFormat, is_service: bool) {
+    let level = if is_service { "info" } else { "warn" };
     // Their callers report these libraries' failures. As logged errors, they would also become health problems.
     let default = format!("{level},rustls_platform_verifier=off,rustic_core=off");
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));

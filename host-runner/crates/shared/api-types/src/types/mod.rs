@@ -78,8 +78,8 @@ mod user;
 mod vm_export;
 mod vm_import;
 mod web_console;
-mod witness;
 mod windows;
+mod witness;
 
 pub use announcement_changes::AnnouncementChanges;
 pub use app::{
@@ -231,9 +231,9 @@ pub use planner::inventory::Architecture;
 pub use planner::inventory::{Affinity, AffinityKind, AffinityTarget, Mobility};
 pub use planner::{HypervisorKind, ImageState, Mib};
 pub use pool::{
-    CERTIFICATE_CHARS_MAX, ClusterConfig, ClusterStoreConfig, HOST_NUMBER_MAX, HostSuspension, JoinPool, MEMBER_ADDRESSES_MAX,
-    POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember, PoolMembership,
-    STORE_HOSTS_MAX, STORE_HOSTS_MIN, SetPoolAutomation, VirtualIpStatus,
+    CERTIFICATE_CHARS_MAX, ClusterConfig, ClusterStoreConfig, HOST_NUMBER_MAX, HostSuspension, JoinPool,
+    MEMBER_ADDRESSES_MAX, POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember,
+    PoolMembership, STORE_HOSTS_MAX, STORE_HOSTS_MIN, SetPoolAutomation, VirtualIpStatus,
 };
 pub use pool_image::{
     IMAGE_CHUNK_BYTES, ImageVersion, OriginFetch, OriginFetchStage, PROXY_RECORD, PeerImage, PoolImage,
@@ -327,8 +327,8 @@ pub use web_console::{
     LdapSettings, OidcSettings, RefusedIdentity, SESSION_TOKEN_PREFIX, SessionOrigin, SignInMethod,
     StartedSession, WebConsoleConfig, WebConsoleProxy, WebConsoleSettings, WebConsoleStatus, WebSession,
 };
-pub use witness::{InviteWitness, WitnessContainer, WitnessInvitation, WitnessState, WitnessStatus};
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
+pub use witness::{InviteWitness, WitnessContainer, WitnessInvitation, WitnessState, WitnessStatus};
 
 /// The version of the API's contract, as [`CONTRACT_HEADER`] states it.
 pub const CONTRACT: u32 = 2;

@@ -8,7 +8,10 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{ChangedObject, Field, FieldVersions, IngressGateway, MergedByField, PoolToken, Timestamp, WitnessContainer};
+use super::{
+    ChangedObject, Field, FieldVersions, IngressGateway, MergedByField, PoolToken, Timestamp,
+    WitnessContainer,
+};
 
 /// Highest host number in a pool. The number is an octet of the addresses that the host assigns.
 pub const HOST_NUMBER_MAX: u32 = 254;

@@ -1291,8 +1291,8 @@ macro_rules! tables { ($expand:ident) => {
         INVITE_WITNESS_CONTAINER: POST "/v1/failover/witness" () body(InviteWitness) -> WitnessInvitation {
             client: invite_witness_container "add a witness container" desktop;
             with: audit(AuditAction::WitnessInvite), timeout(SURVEY_TIMEOUT);
-            responses: 200, 409 "An agent is too old, or the quorum depends on the earlier witness",
-                422 "The address is invalid";
+            responses: 200, 400 "The address is invalid",
+                409 "An agent is too old, or the quorum depends on the earlier witness";
         }
 
         /// Removes the witness container. Idempotent.

@@ -66,7 +66,9 @@ pub enum StoreError {
     )]
     WitnessNeeded,
     /// The container was given something else than a join code.
-    #[error("cannot start the witness: its join code is incomplete; copy the whole Compose file from the console")]
+    #[error(
+        "cannot start the witness: its join code is incomplete; copy the whole Compose file from the console"
+    )]
     InvalidWitnessCode,
     /// The container cannot listen, or handle signals.
     #[error("cannot start the witness: {0}")]
@@ -128,8 +130,13 @@ impl StoreError {
                 .with("remedy", UPGRADE_REMEDY),
             Self::ClusterNetwork(error) => error.to_api(),
             Self::File(error) => error.to_api(),
-            Self::InvalidWitnessAddress | Self::InvalidWitnessCode => ApiError::new(ErrorCode::InvalidRequest, self.to_string()),
-            Self::AlreadyEnabled | Self::WitnessNeeded => ApiError::new(ErrorCode::WrongState, self.to_string()),
+            Self::InvalidWitnessAddress => ApiError::new(ErrorCode::MalformedRequest, self.to_string())
+                .with("field", "address")
+                .with("why", "witness_address"),
+            Self::WitnessNeeded => {
+                ApiError::new(ErrorCode::WrongState, self.to_string()).with("why", "witness_needed")
+            }
+            Self::AlreadyEnabled => ApiError::new(ErrorCode::WrongState, self.to_string()),
             Self::Unreachable { .. } => ApiError::new(ErrorCode::Unreachable, self.to_string()),
             _ => ApiError::new(ErrorCode::Internal, self.to_string()),
         }

@@ -13,8 +13,8 @@ use super::client::MemberStatus;
 use super::members::{EtcdMember, JoinStep, join_step, removal_change, with_rejoined_member};
 use super::server::{self, EtcdConfig, EtcdStatus, InitialCluster, RESTART_STAGGER};
 use super::{
-    ClusterStore, EtcdClient, StoreError, StoreHealth, StoreStatus, bootstrap_cluster, check_installed_etcd, elects_quickly,
-    etcd_members, host_name, lock, trusted_certificates, version,
+    ClusterStore, EtcdClient, StoreError, StoreHealth, StoreStatus, bootstrap_cluster, check_installed_etcd,
+    elects_quickly, etcd_members, host_name, lock, trusted_certificates, version,
 };
 use crate::cluster::mesh::EtcdCredentials;
 use crate::sys::periodic::{BackgroundTask, Periodic};

@@ -336,7 +336,9 @@ fn trusted_certificates(pool: &ClusterConfig) -> Vec<Vec<u8>> {
 }
 
 fn elects_quickly(pool: &ClusterConfig) -> bool {
-    pool.upkeep.as_ref().is_some_and(|settings| settings.fast_failover)
+    pool.upkeep
+        .as_ref()
+        .is_some_and(|settings| settings.fast_failover)
 }
 
 /// Lists the initial members, including those that have left the pool since: the others started with them.
@@ -349,7 +351,10 @@ fn bootstrap_cluster(pool: &ClusterConfig, store: &ClusterStoreConfig) -> Initia
         let (number, address) = if pool.joined_witness() == Some(*host) {
             (witness::MEMBER_NUMBER, witness::etcd_address(*host))
         } else {
-            (pool.member(*host)?.number, HostSubnet::for_host(&pool, *host)?.mesh_address())
+            (
+                pool.member(*host)?.number,
+                HostSubnet::for_host(&pool, *host)?.mesh_address(),
+            )
         };
         Some(format!("{}={}", member_name(number), peer_url(address)))
     });

@@ -104,7 +104,8 @@ impl PoolSurvey {
             }
             self.check_rejoined(info.id)?;
             let is_missing = |id: &Uuid| self.snapshot(*id).is_none() && info.voting_witness() != Some(*id);
-            let misses_a_voter = (info.failover.as_ref()).is_some_and(|ha| !ha.silent.is_empty() || ha.machines.iter().any(is_missing));
+            let misses_a_voter = (info.failover.as_ref())
+                .is_some_and(|ha| !ha.silent.is_empty() || ha.machines.iter().any(is_missing));
             if misses_a_voter {
                 return Err(UpdateError::NoQuorum { host });
             }

@@ -383,7 +383,8 @@ fn remaining_steps(incident: &Incident, seen: &Observation) -> Vec<RemainingStep
     };
     let host_if = |condition: bool| Vec::from_iter(condition.then(|| incident.host.name.clone()));
     let is_missing = incident.host_state != FailedHostState::Returned;
-    let voters_up = (seen.voters.iter()).filter(|voter| seen.reports.contains_key(voter) || seen.voting_witness == Some(**voter));
+    let voters_up = (seen.voters.iter())
+        .filter(|voter| seen.reports.contains_key(voter) || seen.voting_witness == Some(**voter));
     let has_no_spare_vote =
         !seen.voters.is_empty() && voters_up.count().saturating_sub(1) * 2 <= seen.voters.len();
     let jobs = (seen.backup_jobs.iter()).filter(|(target, _)| is_missing && *target == incident.host.id);

@@ -110,8 +110,19 @@ mod tests {
     #[test]
     fn address_is_a_host_with_an_optional_port() {
         assert_eq!(parse_address("nas"), Some(("nas:7777".to_owned(), 7777)));
-        assert_eq!(parse_address("[fd00::5]:81"), Some(("[fd00::5]:81".to_owned(), 81)));
-        for invalid in ["", ":81", "nas:0", "nas:65536", "admin@nas", "https://nas", "nas\n"] {
+        assert_eq!(
+            parse_address("[fd00::5]:81"),
+            Some(("[fd00::5]:81".to_owned(), 81))
+        );
+        for invalid in [
+            "",
+            ":81",
+            "nas:0",
+            "nas:65536",
+            "admin@nas",
+            "https://nas",
+            "nas\n",
+        ] {
             assert_eq!(parse_address(invalid), None, "{invalid:?}");
         }
     }

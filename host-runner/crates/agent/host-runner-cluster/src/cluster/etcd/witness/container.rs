@@ -126,7 +126,9 @@ fn host_certificates(assignment: &Assignment) -> impl Iterator<Item = Vec<u8>> {
 }
 
 fn host_fingerprints(assignment: &Assignment) -> BTreeSet<String> {
-    host_certificates(assignment).map(|der| fingerprint(&der)).collect()
+    host_certificates(assignment)
+        .map(|der| fingerprint(&der))
+        .collect()
 }
 
 impl Witness {
@@ -148,7 +150,9 @@ impl Witness {
         let pins = PinnedCertificates::new(if let Some(assignment) = &stored.assignment {
             host_fingerprints(assignment)
         } else {
-            tracing::info!("waiting for the pool; if this code was used before, replace the witness in the console");
+            tracing::info!(
+                "waiting for the pool; if this code was used before, replace the witness in the console"
+            );
             BTreeSet::from([code.host_fingerprint.clone()])
         });
         let credentials = stored.credentials;
@@ -214,7 +218,11 @@ impl Witness {
                 send(&mut stream, &self.report()).await
             }
             Request::Connect { port } if [ETCD_CLIENT_PORT, ETCD_PEER_PORT].contains(&port) => {
-                relay(TcpStream::connect((self.credentials.address, port)).await?, stream).await
+                relay(
+                    TcpStream::connect((self.credentials.address, port)).await?,
+                    stream,
+                )
+                .await
             }
             Request::Connect { .. } => Err(io::ErrorKind::InvalidInput.into()),
             Request::Offer { address } => {
@@ -232,7 +240,11 @@ impl Witness {
         }
     }
 
-    fn accept(&self, assignment: Assignment, initial_cluster: Option<InitialCluster>) -> Result<(), StoreError> {
+    fn accept(
+        &self,
+        assignment: Assignment,
+        initial_cluster: Option<InitialCluster>,
+    ) -> Result<(), StoreError> {
         let mut orders = lock(&self.orders);
         let current = orders.assignment.as_ref();
         if current.is_some_and(|current| current.generation > assignment.generation) {
@@ -245,7 +257,10 @@ impl Witness {
                 credentials: self.credentials.clone(),
                 assignment: Some(assignment.clone()),
             })?;
-            tracing::info!(is_voter = assignment.vote.is_some(), "the pool has assigned this witness");
+            tracing::info!(
+                is_voter = assignment.vote.is_some(),
+                "the pool has assigned this witness"
+            );
             self.pins.set(host_fingerprints(&assignment));
             *orders = Orders {
                 assignment: Some(assignment),
@@ -259,9 +274,13 @@ impl Witness {
     }
 
     fn report(&self) -> Report {
-        let vote = lock(&self.orders).assignment.as_ref().and_then(|assignment| assignment.vote);
+        let vote = lock(&self.orders)
+            .assignment
+            .as_ref()
+            .and_then(|assignment| assignment.vote);
         Report {
-            lacks_data: vote.is_some_and(|vote| !server::has_data(&self.store_dir(), vote.initial_generation)),
+            lacks_data: vote
+                .is_some_and(|vote| !server::has_data(&self.store_dir(), vote.initial_generation)),
             error: lock(&self.error).clone(),
         }
     }

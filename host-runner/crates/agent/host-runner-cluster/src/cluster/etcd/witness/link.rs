@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    CERTIFICATE_CHARS_MAX, ClusterConfig, ClusterStoreConfig, WitnessContainer, WitnessInvitation, WitnessState, WitnessStatus,
+    CERTIFICATE_CHARS_MAX, ClusterConfig, ClusterStoreConfig, WitnessContainer, WitnessInvitation,
+    WitnessState, WitnessStatus,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -96,7 +97,11 @@ impl Connector {
         .await
     }
 
-    async fn assign(&self, assignment: Assignment, initial_cluster: Option<InitialCluster>) -> io::Result<Report> {
+    async fn assign(
+        &self,
+        assignment: Assignment,
+        initial_cluster: Option<InitialCluster>,
+    ) -> io::Result<Report> {
         let request = Request::Assign {
             assignment,
             initial_cluster,
@@ -111,7 +116,9 @@ impl Connector {
         for port in [ETCD_CLIENT_PORT, ETCD_PEER_PORT] {
             let listener = TcpListener::bind((etcd_address(self.witness.id), port)).await?;
             let connector = self.clone();
-            relays.spawn(serve(listener, move |local| connector.clone().relay_to_container(local, port)));
+            relays.spawn(serve(listener, move |local| {
+                connector.clone().relay_to_container(local, port)
+            }));
         }
         relays.spawn(self.clone().keep_offering());
         Ok(relays)
@@ -160,7 +167,12 @@ impl ClusterStore {
     /// # Errors
     /// Fails if the address is invalid, this host is not on the cluster network, or the quorum depends on the earlier
     /// witness.
-    pub fn invite_witness(&self, address: &str, id: Uuid, secret: u128) -> Result<WitnessInvitation, StoreError> {
+    pub fn invite_witness(
+        &self,
+        address: &str,
+        id: Uuid,
+        secret: u128,
+    ) -> Result<WitnessInvitation, StoreError> {
         let (address, port) = parse_address(address.trim()).ok_or(StoreError::InvalidWitnessAddress)?;
         let pool = self.host_info.cluster_config()?;
         let local_host = self.host_info.current().id;
@@ -237,7 +249,10 @@ impl ClusterStore {
     /// Returns for how long this witness has been unavailable, and why.
     pub fn witness_trouble(&self, witness: Uuid) -> Option<(Duration, String)> {
         let link = lock(&self.witness_link);
-        let trouble = link.trouble.as_ref().filter(|trouble| trouble.witness == witness)?;
+        let trouble = link
+            .trouble
+            .as_ref()
+            .filter(|trouble| trouble.witness == witness)?;
         Some((trouble.since.elapsed(), trouble.reason.clone()))
     }
 
@@ -305,7 +320,9 @@ impl ClusterStore {
         // Without quorum nobody votes, which says nothing about the witness.
         let voting = self.health().voting.unwrap_or_default();
         if is_voter && !voting.is_empty() && !voting.contains(&member.host) {
-            let reason = report.error.unwrap_or_else(|| "its etcd is catching up".to_owned());
+            let reason = report
+                .error
+                .unwrap_or_else(|| "its etcd is catching up".to_owned());
             return Err(io::Error::other(reason));
         }
         Ok(())
@@ -314,7 +331,8 @@ impl ClusterStore {
     /// Pins the certificate of the container at the witness's address, if it has the join code.
     async fn admit_witness(&self, connector: &Connector) -> io::Result<()> {
         let invited = &connector.witness;
-        if invited.invited_by != self.host_info.current().id || has_elapsed(invited.invited_at, CODE_LIFETIME) {
+        if invited.invited_by != self.host_info.current().id || has_elapsed(invited.invited_at, CODE_LIFETIME)
+        {
             return Ok(());
         }
 
@@ -369,7 +387,9 @@ impl ClusterStore {
 }
 
 fn build_assignment(pool: &ClusterConfig, store: &ClusterStoreConfig, witness: &EtcdMember) -> Assignment {
-    let position = etcd_members(pool, store).iter().position(|member| member == witness);
+    let position = etcd_members(pool, store)
+        .iter()
+        .position(|member| member == witness);
     let certificates = pool.active_members().filter_map(decode_certificate);
 
     Assignment {

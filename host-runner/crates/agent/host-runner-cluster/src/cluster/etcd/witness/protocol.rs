@@ -90,7 +90,9 @@ pub async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Seriali
 pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let length = stream.read_u32().await?;
     if length > MESSAGE_BYTES_MAX {
-        return Err(io::Error::other("the other side does not speak the witness's protocol"));
+        return Err(io::Error::other(
+            "the other side does not speak the witness's protocol",
+        ));
     }
 
     let mut json = Vec::new();
