@@ -52,6 +52,7 @@ const RecoverQuorumDialog = onDemand(async () => (await import('../features/repl
 const UpdateHostsDialog = onDemand(async () => (await import('../features/updates/UpdateHostsDialog')).UpdateHostsDialog);
 const UpsDialog = onDemand(async () => (await import('../features/ups/UpsDialog')).UpsDialog);
 const EnableHaDialog = onDemand(async () => (await import('../features/ha/EnableHaDialog')).EnableHaDialog);
+const WitnessDialog = onDemand(async () => (await import('../features/ha/WitnessDialog')).WitnessDialog);
 const JoinClusterNetworkDialog = onDemand(async () => (await import('../features/cluster-network/JoinClusterNetworkDialog')).JoinClusterNetworkDialog);
 const LeaveClusterNetworkDialog = onDemand(async () => (await import('../features/cluster-network/LeaveClusterNetworkDialog')).LeaveClusterNetworkDialog);
 const EnableIngressDialog = onDemand(async () => (await import('../features/ingress/EnableIngressDialog')).EnableIngressDialog);
@@ -134,6 +135,8 @@ function DialogOfKind() {
       return <DisableHaDialog />;
     case 'enable_ha':
       return <EnableHaDialog />;
+    case 'witness':
+      return <WitnessDialog />;
     case 'new_service':
       return <NewServiceDialog />;
     case 'create_service':

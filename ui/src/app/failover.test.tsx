@@ -146,6 +146,17 @@ it.each([
   await waitFor(() => expect(wasSent()).toBe(true));
 });
 
+it('writes the Compose file of a witness container, and waits for it to join', async () => {
+  const { user, platform } = await openHaPage('two', { pool: threeHosts(false) });
+  await user.click(await screen.findByRole('button', { name: 'Witness container…' }));
+  await user.type(await screen.findByLabelText('Address of the NAS'), 'nas');
+  await user.click(screen.getByRole('button', { name: 'Create Compose file' }));
+
+  expect(await screen.findByText(/image: millpond-witness/)).toBeVisible();
+  expect(await screen.findByText('Waiting for the container at nas:7777 to join.')).toBeVisible();
+  expect(platform.commands.filter(({ name }) => name === 'invite_witness_container')).toMatchObject([{ args: { request: { address: 'nas' } } }]);
+});
+
 it('shows why an instance failed over and how old its replica was', async () => {
   const { platform } = await setup();
   const placed = [...session.pool.getState().pool.instances].flatMap(([host, hostInstances]) => hostInstances.map((instance) => ({ machine: host, instance })));

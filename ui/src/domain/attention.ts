@@ -340,6 +340,7 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.ha_unavailable': 'ha',
   'problem.ha_voters_missing': 'ha',
   'problem.ha_voter_failing': 'ha',
+  'problem.witness_unavailable': 'ha',
   'problem.notifications': 'settings',
 };
 

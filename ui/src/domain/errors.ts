@@ -140,6 +140,8 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'slow_snapshot',
   'virtual_ip',
   'witness',
+  'witness_container',
+  'witness_needed',
   'witness_not_empty',
 ];
 

@@ -269,6 +269,8 @@ function describeProblem(problem: OwnProblem, locale: string): ProblemDescriptio
       return createProblem(kind, { key: 'problem.ha_voters_missing' }, { key: 'problem.ha_voters_missing.line', values: { voters: problem.voters } });
     case 'ha_voter_failing':
       return createProblem(kind, { key: 'problem.ha_voter_failing' }, { key: 'problem.ha_voter_failing.line', values: { reason: problem.reason } });
+    case 'witness_unavailable':
+      return createProblem(kind, { key: 'problem.witness_unavailable' }, { key: 'problem.witness_unavailable.line', values: { reason: problem.reason } });
     case 'ha_unavailable': {
       const values = { names: formatList(problem.instances, locale) };
       return createProblem(`${kind} ${problem.cause}`, { key: 'problem.ha_unavailable' }, { key: `problem.ha_unavailable.${problem.cause}`, values });

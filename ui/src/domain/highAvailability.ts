@@ -5,7 +5,7 @@ import { joinStateOf } from './clusterNetwork';
 import type { Pool } from './pool';
 import { failsOverAutomatically } from './synchronousReplication';
 
-/** HA needs this many hosts in the cluster network; with fewer, any failure breaks quorum. */
+/** HA needs this many voters: hosts in the cluster network, and the witness container. With fewer, any failure breaks quorum. */
 export const HA_MIN_HOSTS = 3;
 
 /** The pool's HA state, as reported by its hosts. */
@@ -15,6 +15,8 @@ export interface HaSummary {
   readonly voters: readonly PoolHost[];
   /** The number of voters, including any that have not been added to this app. */
   readonly voterCount: number;
+  /** Whether the witness container votes. Undefined unless it is one of the voters. */
+  readonly witness: 'voting' | 'missing' | undefined;
   /** The unreachable voters, if their absence has broken quorum; otherwise empty. */
   readonly missingVoters: readonly PoolHost[];
   /** The hosts that report having no quorum. */
@@ -30,8 +32,14 @@ export interface HaSummary {
 /** Whether HA is enabled (`ready`), can be enabled (`begin`) or needs more hosts (`few`). */
 export function checkHaAvailability(pool: Pick<Pool, 'hosts' | 'instances'>): 'ready' | 'begin' | 'few' {
   if (summarizeHa(pool)) return 'ready';
+  return countPossibleVoters(pool) >= HA_MIN_HOSTS ? 'begin' : 'few';
+}
+
+/** Counts the hosts in the cluster network, and the witness container once it has joined. */
+export function countPossibleVoters(pool: Pick<Pool, 'hosts'>): number {
   const joined = [...pool.hosts.values()].filter((host) => joinStateOf(host) === 'linked');
-  return joined.length >= HA_MIN_HOSTS ? 'begin' : 'few';
+  const hasWitness = joined.some(({ link, host }) => link.state === 'connected' && host?.pool?.witness_container !== undefined);
+  return joined.length + Number(hasWitness);
 }
 
 /** The hint shown beside the HA option for each result of `checkHaAvailability`. */
@@ -48,7 +56,9 @@ export function summarizeHa(pool: Pick<Pool, 'hosts' | 'instances'>): HaSummary 
   const isVoter = ({ host }: PoolHost) => host !== null && preferred.failover.machines.includes(host.id);
   const voters = [...pool.hosts.values()].filter(isVoter);
   const missing = voters.filter(({ link }) => link.state !== 'connected');
-  const isMajorityMissing = preferred.failover.state === 'cut_off' && missing.length * 2 > preferred.failover.machines.length;
+  const witness = witnessVote(preferred.failover, preferred.host.host?.pool?.witness_container);
+  const missingCount = missing.length + Number(witness === 'missing');
+  const isMajorityMissing = preferred.failover.state === 'cut_off' && missingCount * 2 > preferred.failover.machines.length;
   // The hosts notice a failure before this app's connection times out, so the failed host's last report may be among them.
   const silent = new Set(reports.flatMap(({ failover }) => failover.silent ?? []));
   const available = voters.filter(({ link, host }) => link.state === 'connected' && host !== null && !silent.has(host.id));
@@ -57,12 +67,23 @@ export function summarizeHa(pool: Pick<Pool, 'hosts' | 'instances'>): HaSummary 
     state: preferred.failover.state,
     voters,
     voterCount: preferred.failover.machines.length,
+    witness,
     missingVoters: isMajorityMissing ? missing : [],
     withoutQuorum: reports.filter(({ failover }) => lacksQuorum(failover)).map(({ host }) => host),
-    toleratesFailure: (available.length - 1) * 2 > preferred.failover.machines.length,
+    toleratesFailure: (available.length + Number(witness === 'voting') - 1) * 2 > preferred.failover.machines.length,
     error: preferred.failover.trouble ?? reports.find(({ failover }) => failover.trouble !== undefined)?.failover.trouble,
     protectedInstances: instances.filter(failsOverAutomatically),
   };
+}
+
+function witnessVote({ machines, voting }: HaStatus, witness: string | undefined): HaSummary['witness'] {
+  if (witness === undefined || !machines.includes(witness)) return undefined;
+  return voting?.includes(witness) ? 'voting' : 'missing';
+}
+
+/** Counts the voters that the app knows: its hosts, and the witness container. */
+export function countKnownVoters({ voters, witness }: HaSummary): number {
+  return voters.length + Number(witness !== undefined);
 }
 
 function lacksQuorum({ state }: HaStatus): boolean {
@@ -71,6 +92,6 @@ function lacksQuorum({ state }: HaStatus): boolean {
 
 /** Whether too few voting hosts would remain for automatic failover without this one. */
 export function isNeededForQuorum(pool: Pool, hostId: string): boolean {
-  const voters = summarizeHa(pool)?.voters ?? [];
-  return voters.length === HA_MIN_HOSTS && voters.some(({ id }) => id === hostId);
+  const ha = summarizeHa(pool);
+  return ha !== undefined && countKnownVoters(ha) === HA_MIN_HOSTS && ha.voters.some(({ id }) => id === hostId);
 }

@@ -44,7 +44,9 @@ export function findLostQuorum(pool: Pick<Pool, 'hosts'>): LostQuorum | undefine
   };
   const voters = survivor.host.failover.machines;
   const failed = voters.filter(isDown);
-  return failed.length * 2 >= voters.length ? { survivor, failed } : undefined;
+  // The witness container counts as down, because no quorum shows otherwise, but it is no host to remove.
+  const witness = survivor.host.pool?.witness_container;
+  return failed.length * 2 >= voters.length ? { survivor, failed: failed.filter((id) => id !== witness) } : undefined;
 }
 
 /** Returns the task of the replacement or recovery that is running, has failed or has just ended. */

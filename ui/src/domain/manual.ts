@@ -170,6 +170,7 @@ export const MANUAL_BY_PROBLEM: AddressTable<ProblemKind> = {
   ha_unavailable: 'troubleshooting.html#health-problems',
   ha_voters_missing: 'high-availability.html#requirements',
   ha_voter_failing: 'troubleshooting.html#health-problems',
+  witness_unavailable: 'high-availability.html#let-a-nas-cast-the-third-vote',
   watchdog_unavailable: 'high-availability.html#failover-and-fencing',
   machine_silent: 'high-availability.html#failover-and-fencing',
   no_quorum: 'high-availability.html#recover-from-a-loss-of-quorum',

@@ -74,6 +74,7 @@ export type OpenDialog =
   | { readonly kind: 'ups'; readonly host: string; readonly settings: UpsSettings | undefined }
   | { readonly kind: 'enable_ha' }
   | { readonly kind: 'disable_ha' }
+  | { readonly kind: 'witness' }
   /** Create a service from an instance or template that the user selects. */
   | { readonly kind: 'new_service' }
   | { readonly kind: 'create_service'; readonly id: string }

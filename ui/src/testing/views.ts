@@ -729,6 +729,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'recover quorum': { scene: 'no_quorum', open: ({ session }) => showDialog(session, { kind: 'recover_quorum' }) },
   'enable HA': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'enable_ha' }) },
+  'witness container': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'witness' }) },
   'unreachable host': { scene: 'seven', open: ({ session }) => selectHost(session, 4) },
   'host with a changed key': { scene: 'seven', open: ({ session }) => selectHost(session, 5) },
   instance: { scene: 'classroom', open: ({ session }) => selectInstance(session, 'student-linux-17', 'overview') },

@@ -1,5 +1,4 @@
-import { HA_MIN_HOSTS } from '../../domain/highAvailability';
-import { joinStateOf } from '../../domain/clusterNetwork';
+import { countPossibleVoters, HA_MIN_HOSTS } from '../../domain/highAvailability';
 import { useI18n } from '../../i18n/useI18n';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
@@ -10,7 +9,7 @@ import { useDialogSubmit } from '../../session/useDialogSubmit';
 export function DisableHaDialog() {
   const session = useSession();
   const i18n = useI18n();
-  const joinedCount = session.pool((state) => [...state.pool.hosts.values()].filter((host) => joinStateOf(host) === 'linked').length);
+  const possibleVoters = session.pool((state) => countPossibleVoters(state.pool));
   const { isBusy, close, submit } = useDialogSubmit();
   return (
     <FormDialog
@@ -25,7 +24,7 @@ export function DisableHaDialog() {
         if (!isBusy) void submit(session.platform.call('ha_disable', {}), { key: 'ha.disabled' });
       }}
     >
-      {joinedCount < HA_MIN_HOSTS && <Notice tone="warn">{i18n.t('ha.disable.few', { count: HA_MIN_HOSTS })}</Notice>}
+      {possibleVoters < HA_MIN_HOSTS && <Notice tone="warn">{i18n.t('ha.disable.few', { count: HA_MIN_HOSTS })}</Notice>}
     </FormDialog>
   );
 }

@@ -21,6 +21,7 @@ export function HaActions({ pool, entries }: { pool: Pool; entries: readonly Rep
     <>
       <IfSupported feature="host_agents">
         {availability === 'ready' && <FastFailoverSwitch pool={pool} />}
+        <Button onClick={() => openDialog({ kind: 'witness' })}>{i18n.t('witness.open')}</Button>
         {findLostQuorum(pool) ? (
           <Button onClick={() => openDialog({ kind: 'recover_quorum' })}>{i18n.t('recover.open')}</Button>
         ) : (

@@ -5,7 +5,7 @@ import { IfSupported } from '../../components/IfSupported';
 import { unaddedPeerNames } from '../../domain/clusterNetwork';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatDuration, formatList } from '../../domain/format';
-import { checkHaAvailability, HA_MIN_HOSTS, summarizeHa, type HaSummary } from '../../domain/highAvailability';
+import { checkHaAvailability, countKnownVoters, HA_MIN_HOSTS, summarizeHa, type HaSummary } from '../../domain/highAvailability';
 import { describeReplicationInterval } from '../../domain/migration';
 import { describeFailoverCapacity } from '../../domain/plans';
 import type { Pool } from '../../domain/pool';
@@ -34,12 +34,12 @@ export function HaNotices({ pool }: { pool: Pool }) {
   const ha = summarizeHa(pool);
   if (!ha) return <p className={styles.lead}>{i18n.t(checkHaAvailability(pool) === 'begin' ? 'ha.off' : 'ha.few')}</p>;
   const { state, voters, missingVoters, withoutQuorum, error, toleratesFailure } = ha;
-  const hasTooFewVoters = voters.length > 0 && voters.length < HA_MIN_HOSTS;
+  const hasTooFewVoters = voters.length > 0 && countKnownVoters(ha) < HA_MIN_HOSTS;
   const isAtRisk = state === 'ready' && !hasTooFewVoters && !toleratesFailure;
   return (
     <>
       {state !== 'cut_off' && !hasTooFewVoters && !isAtRisk && <p className={styles.lead}>{i18n.t(`ha.${state}`)}</p>}
-      {state === 'ready' && hasTooFewVoters && <Notice tone="warn">{i18n.t('ha.two', { count: voters.length })}</Notice>}
+      {state === 'ready' && hasTooFewVoters && <Notice tone="warn">{i18n.t('ha.two', { count: countKnownVoters(ha) })}</Notice>}
       {isAtRisk && <Notice tone="warn">{i18n.t('ha.quorum_at_risk')}</Notice>}
       {missingVoters.length > 0 && (
         <Notice tone="no">
@@ -95,9 +95,10 @@ function QuorumTile({ ha }: { ha: HaSummary | undefined }) {
       </Tile>
     );
   }
-  const connected = ha.voters.filter(({ link }) => link.state === 'connected').length;
+  const connected = ha.voters.filter(({ link }) => link.state === 'connected').length + Number(ha.witness === 'voting');
+  const hosts = formatHosts(ha.voters, i18n);
   return (
-    <Tile label={i18n.t('ha.tile.quorum')} detail={formatHosts(ha.voters, i18n)}>
+    <Tile label={i18n.t('ha.tile.quorum')} detail={ha.witness ? i18n.t('witness.with_hosts', { hosts }) : hosts}>
       <Status tone={ha.state === 'ready' && !ha.toleratesFailure ? 'warn' : STATE_TONES[ha.state]}>
         {i18n.t('ha.tile.quorum.voters', { connected, count: ha.voterCount })}
       </Status>

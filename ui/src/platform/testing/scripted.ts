@@ -587,6 +587,12 @@ export class ScriptedPlatform implements Platform {
         return { text: CONTAINER_LOG.slice(command.args.after), next: CONTAINER_LOG.length };
       case 'list_app_containers':
         return SAMPLE_CONTAINERS;
+      case 'get_witness_container':
+        return this.commands.some(({ name }) => name === 'invite_witness_container') ? { address: 'nas:7777', state: 'invited' } : null;
+      case 'invite_witness_container':
+        return { compose: 'services:\n  witness:\n    image: millpond-witness:latest\n' };
+      case 'remove_witness_container':
+        return null;
       case 'list_self_tests':
         return [createSelfTest(this.pool, this.commands.some(({ name }) => name === 'start_self_test') ? 'running' : 'failed')];
       case 'start_self_test':
