@@ -40,6 +40,7 @@ OLDEST := x86_64-unknown-linux-gnu.2.28
 PROGRAMS := $(BUILT)/packages/programs
 # Adds the agent's programs for ARM hosts to those for x86-64.
 BUILD_ARM := host-runner/crates/shared/packages/build-for-arm.sh $(PROGRAMS)/arm64
+WITNESS_IMAGE_SCRIPT := host-runner/crates/shared/packages/build-witness-image.sh
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
@@ -47,7 +48,7 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run host-runner/tools/setup.sh host-runner/tools/setup/apt-install tests/release-check tests/boot-guest host-runner/tools/*-wrapper tests/build-released-*.sh \
 	host-runner/crates/agent/host-runner-features/src/apps/guest/boot.sh host-runner/crates/agent/host-runner-features/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
-	tests/write-release-fixture.sh host-runner/crates/agent/host-runner-backup/src/browse/file_restore/restore.sh
+	$(WITNESS_IMAGE_SCRIPT) tests/write-release-fixture.sh host-runner/crates/agent/host-runner-backup/src/browse/file_restore/restore.sh
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/crates/agent/host-runner-features/src/apps/guest/,base.sh setup.sh project.sh)
 
@@ -182,12 +183,14 @@ package-local: ## Build the Debian packages for this computer, and for hosts wit
 	$(call COLLECT_AGENT,$(BUILT)/release)
 	$(BUILD_PACKAGES)
 
-package: ## Build the published Debian packages, whose agent also runs on older systems and on ARM, in target/packages
+package: ## Build the published Debian packages, whose agent also runs on older systems and on ARM, and the witness's images, in target/packages
 	host-runner/tools/setup.sh package
 	$(EMBEDDED_PARTS)
 	$(BUILD_PORTABLE_AGENT)
 	$(BUILD_ARM)
 	$(BUILD_PACKAGES)
+	$(WITNESS_IMAGE_SCRIPT) $(PROGRAMS)/host-runner amd64 $(VERSION) $(BUILT)/packages/millpond-witness_$(VERSION)_amd64.tar
+	$(WITNESS_IMAGE_SCRIPT) $(PROGRAMS)/arm64/host-runner arm64 $(VERSION) $(BUILT)/packages/millpond-witness_$(VERSION)_arm64.tar
 
 package-windows: ## Cross-build the Windows installer in target/packages
 	host-runner/tools/setup.sh package-windows

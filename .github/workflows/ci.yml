@@ -106,9 +106,9 @@ jobs:
           HOME: /root
       - run: |
           mkdir release
-          cp target/packages/*.deb target/practice/millpond-practice.html release
+          cp target/packages/*.deb target/packages/*.tar target/practice/millpond-practice.html release
           cd release
-          sha256sum -- *.deb *.html >SHA256SUMS
+          sha256sum -- *.deb *.tar *.html >SHA256SUMS
       - uses: softprops/action-gh-release@v2
         with:
           draft: true

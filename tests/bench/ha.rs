@@ -35,6 +35,8 @@ mod qemu_mirror;
 mod qmp;
 #[path = "../integration/seeds.rs"]
 mod seeds;
+#[path = "../integration/witness_container.rs"]
+mod witness_container;
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -50,6 +52,7 @@ use crate::failover::{
 use crate::ledger::{LedgerPool, OWNER, REPLICA, can_fail_over};
 use crate::qemu_mirror::QemuMirror;
 use crate::seeds::env_number;
+use crate::witness_container::Office;
 
 const IDLE_DURATION: Duration = Duration::from_secs(60);
 /// Source: proc(5); `sysconf(_SC_CLK_TCK)` is 100 on x86.
@@ -60,12 +63,13 @@ const FAILURE_ROUNDS: u64 = 5;
 const WRITE_ROUNDS: u64 = 9;
 
 /// The measurements, each named after its main figure.
-const MEASUREMENTS: [&str; 11] = [
+const MEASUREMENTS: [&str; 12] = [
     "agent_idle_cpu_percent",
     "failover_s",
     "failover_fast_s",
     "shared_storage_failover_s",
     "dead_disk_failover_s",
+    "witness_memory_mib",
     "sync_stall_s",
     "sync_write_vs_qemu_mirror",
     "double_runs",
@@ -88,6 +92,7 @@ async fn main() {
             "failover_fast_s" => report_failover_time("failover_fast", true).await,
             "shared_storage_failover_s" => report_median(name, time_shared_storage_failover).await,
             "dead_disk_failover_s" => report_median(name, time_dead_disk_failover).await,
+            "witness_memory_mib" => Box::pin(report_witness_memory()).await,
             "sync_stall_s" => report_stall().await,
             "sync_write_vs_qemu_mirror" => report_write_cost().await,
             "double_runs" => report_double_runs("", false).await,
@@ -163,6 +168,16 @@ async fn time_dead_disk_failover() -> Duration {
     pool.kill_disk();
     pool.wait_for_failover(ledger.id, OWNER, REPLICA).await;
     failed_at.elapsed()
+}
+
+/// Prints the memory of the witness container after it has voted for a while.
+async fn report_witness_memory() {
+    let office = Office::start().await;
+    let [atlas, borea] = &office.hosts;
+    create_protected_instance(atlas, borea, "web-1").await;
+
+    tokio::time::sleep(IDLE_DURATION).await;
+    println!("bench witness_memory_mib {} MiB", office.nas.memory_mib());
 }
 
 /// Prints the longest time for which a guest's write was held when its replica's host lost power.

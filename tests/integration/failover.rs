@@ -153,7 +153,11 @@ async fn wait_for_failover(host: &AgentHost, id: Uuid, failed_at: Instant) -> In
 
 /// Returns the recovery report's prediction for an instance if its host, the first of `hosts`, fails at
 /// `failed_at`.
-pub async fn predict_recovery(hosts: [&AgentHost; 3], id: Uuid, failed_at: Timestamp) -> InstanceRecovery {
+pub async fn predict_recovery<const HOST_COUNT: usize>(
+    hosts: [&AgentHost; HOST_COUNT],
+    id: Uuid,
+    failed_at: Timestamp,
+) -> InstanceRecovery {
     let mut observed = Vec::new();
     for host in hosts {
         let snapshot = host.client.snapshot(&host.context).await;

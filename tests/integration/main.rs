@@ -95,3 +95,5 @@ mod users;
 mod vm_generation_id;
 mod wake_on_lan;
 mod web_console;
+mod witness;
+mod witness_container;

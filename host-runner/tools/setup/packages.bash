@@ -126,6 +126,9 @@ missing_system_tests() {
 }
 
 missing_long_tests() {
+  # Build and run the witness's image.
+  has mmdebstrap || echo mmdebstrap debian-archive-keyring
+  has runc || echo runc
   # A throwaway Ceph cluster, and QEMU's driver for it.
   has rbd || echo ceph-common
   has ceph-mon || echo ceph-mon
@@ -180,6 +183,10 @@ missing_benchmarks() {
 }
 
 missing_cross() {
+  # The witness's image.
+  has mmdebstrap || echo mmdebstrap debian-archive-keyring
+  has skopeo || echo skopeo
+  has umoci || echo umoci
   has aarch64-linux-gnu-strip || echo binutils-aarch64-linux-gnu
   python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
 }

@@ -29,7 +29,7 @@ umoci raw add-layer --image "$image" "$work/debian.tar"
 umoci raw add-layer --image "$image" "$work/millpond.tar"
 umoci config --image "$image" --os linux --architecture "$architecture" --config.user "$user" \
   --config.env PATH=/usr/bin --config.volume /data --config.exposedports 7777/tcp \
-  --config.entrypoint host-runner --config.cmd witness --config.cmd --state-dir=/data \
+  --config.entrypoint host-runner --config.cmd witness --config.cmd /data \
   --config.label "org.opencontainers.image.version=$version"
 
 rm -f "$archive"
