@@ -124,6 +124,9 @@ pub enum ErrorCode {
     /// A host, the virtual IP or another instance has the fixed address. Details: `address`, and `name` of the host or
     /// instance, or else `why` (`virtual_ip`).
     AddressTaken,
+    /// A change of a host's interface was refused or undone. Details: `name`, `why` (`invalid`, `in_use`, `unsupported`,
+    /// `not_now` or `undone`), and with `in_use`, `instances` (names).
+    InterfaceChangeFailed,
     /// A request to a Ceph cluster failed. Details, when attaching it: `why`, `remedy`.
     CephFailed,
     /// A network share cannot be mounted or unmounted. Details: `source`, `why`, `remedy`.
@@ -228,6 +231,7 @@ impl ErrorCode {
             | Self::LanNetworkMissing
             | Self::LanNetworkInUse
             | Self::AddressTaken
+            | Self::InterfaceChangeFailed
             | Self::CephFailed
             | Self::MountFailed
             | Self::DiskMoveFailed

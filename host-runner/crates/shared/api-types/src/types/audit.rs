@@ -170,6 +170,8 @@ pub enum AuditAction {
     LanNetworkSet,
     /// Remove a LAN network.
     LanNetworkRemove,
+    /// Change a host's bonds, bridges or addresses.
+    InterfaceChange,
     /// Erase physical disks for a storage pool.
     DiskErase,
     /// Start or end the evacuation of a storage pool.

@@ -32,6 +32,7 @@ mod hardware;
 mod health;
 mod history;
 mod host;
+mod host_interface;
 mod host_replacement;
 mod image;
 mod incident;
@@ -174,6 +175,7 @@ pub use host::{
     Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostFirewall, HostInfo, HostUsage,
     NetworkMode, PowerAction, SetHostPower, SetMemoryLimit, UpdateHost,
 };
+pub use host_interface::{BondMode, HostLink, HostLinkKind, InterfaceChange};
 pub use host_replacement::{PendingFailover, RecoverQuorum, ReplaceHost, ReplacementPreview};
 pub use image::{Image, ImageOrigin};
 pub use incident::{

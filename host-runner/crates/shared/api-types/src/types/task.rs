@@ -75,6 +75,8 @@ pub enum TaskKind {
     StorageEvacuation,
     /// Shut an instance down, change its spec, and start it again.
     InstanceEdit,
+    /// Create or remove a bond or bridge of the host, or set an interface's address.
+    InterfaceChange,
     /// Carry out a batch of changes.
     Batch,
     /// A value added in a newer version.

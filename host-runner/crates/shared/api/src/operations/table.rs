@@ -915,6 +915,21 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The pool has no such network", 409 "Instances are on the network";
         }
 
+        /// Lists the host's wired NICs, bonds and bridges.
+        LIST_HOST_INTERFACES: GET "/v1/host/interfaces" () -> [HostLink] {
+            client: host_interfaces "list the host's interfaces" desktop;
+            responses: 200;
+        }
+
+        /// Starts a task that changes the host's interfaces through its network manager. Requires an agent that runs as root.
+        ///
+        /// The host is unreachable for a moment, and undoes the change by itself unless it reaches its network again.
+        CHANGE_HOST_INTERFACE: POST "/v1/host/interface-changes" () body(&InterfaceChange) -> Task {
+            client: change_host_interface "change an interface of the host" desktop;
+            with: audit(AuditAction::InterfaceChange), timeout(SURVEY_TIMEOUT);
+            responses: 202, 400 "Malformed request", 409 "Refused, and nothing has changed";
+        }
+
         /// Returns the pool's proxy for images, without its password.
         GET_PROXY: GET "/v1/proxy" () -> (Option<ProxySettings>) {
             client: proxy "get the proxy" desktop;
