@@ -14,7 +14,7 @@ use super::NetworkError;
 /// Time limit for one command.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// A fixed `PATH`: depending on how the agent was started, its own may lack the `sbin` directories.
-const SEARCH_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
+pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
 /// Returns whether `program` exists in [`SEARCH_PATH`].
 pub fn is_installed(program: &str) -> bool {

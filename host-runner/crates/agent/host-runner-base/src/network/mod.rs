@@ -39,6 +39,7 @@ mod firewall_tests;
 mod firewall_verdicts;
 mod foreign_firewalls;
 mod forwarding;
+pub mod host_config;
 mod host_firewall;
 mod instance_firewall;
 mod interface_setup;
