@@ -37,6 +37,7 @@ use crate::compute::start_checks::AdmissionController;
 pub use crate::compute::startup::{AgentConfig, AgentError};
 use crate::ha::HaManager;
 use crate::host::{self, HostInfoCache, HostProbe, HostProbeSettings};
+use crate::host_interfaces::InterfaceChanger;
 use crate::hypervisor::Hypervisors;
 use crate::hypervisor::cgroups::CgroupManager;
 use crate::hypervisor::instance_dir::InstanceFiles;
@@ -398,6 +399,7 @@ fn build_api_state(
         edits: EditRunner::open(state_dir, operations),
         audit: AuditLog::new(state_dir),
         audit_copies: AuditCopies::new(state_dir),
+        interfaces: InterfaceChanger::open(state_dir, &replication, &ha, &pool_view, (tasks, stop)),
         power: PowerManager::new(runtime_dir, &mesh, &ha, &updates, &events),
         updates,
         replacements: ReplacementCoordinator::open(

@@ -21,6 +21,6 @@ use host_runner_cluster::{
 };
 use host_runner_compute::{compute, host, hypervisor, vm_import};
 use host_runner_features::{
-    apps, certificates, firewall_authors, labs, monitoring, names, operations, power, protection,
-    replacement, self_test, web_console,
+    apps, certificates, firewall_authors, host_interfaces, labs, monitoring, names, operations, power,
+    protection, replacement, self_test, web_console,
 };

@@ -11,10 +11,11 @@ fn main() -> ExitCode {
     let cli = Cli::from_command_line();
     // Files are private by default. Code that shares a file widens its mode explicitly.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    // There is one of these processes for each guest, so keep them small: no runtime.
+    // These need no runtime. The first two run once for each guest, so they must stay small.
     match &cli.command {
         Command::Guard(guard) => return commands::run_guard(guard),
         Command::LoopbackFilter(filter) => return commands::run_loopback_filter(filter),
+        Command::InterfaceWorker { dir } => return commands::run_interface_worker(dir),
         _ => {}
     }
     #[cfg(target_env = "gnu")]

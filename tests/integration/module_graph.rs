@@ -45,6 +45,7 @@ const DOMAINS: [(&str, &[&str]); 5] = [
             "web_console",
             "names",
             "power",
+            "host_interfaces",
             "labs",
             "operations",
             "protection",

@@ -39,6 +39,7 @@ mod ha;
 mod handlers;
 mod hardware;
 mod history;
+mod host_interfaces;
 mod host_replacement;
 mod hosted_backups;
 mod instance_change;
@@ -118,6 +119,7 @@ use crate::compute::export::ExportManager;
 use crate::compute::manager::InstanceManager;
 use crate::compute::metrics::UsageMonitor;
 use crate::ha::HaManager;
+use crate::host_interfaces::InterfaceChanger;
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
 use crate::labs::LabManager;
@@ -197,6 +199,7 @@ pub struct ApiState {
     pub ups: Arc<UpsMonitor>,
     pub upgrade_notice: Arc<UpgradeNotice>,
     pub power: Arc<PowerManager>,
+    pub interfaces: Arc<InterfaceChanger>,
     pub notifier: Arc<Notifier>,
     pub pool_notifier: Arc<PoolNotifier>,
     pub incidents: Arc<IncidentLog>,

@@ -12,12 +12,12 @@ use futures::future::BoxFuture;
 use super::{
     ApiState, apps, audit, audit_copies, backup_files, backup_jobs, backup_targets, backups, batches,
     cluster_network, console, containers, downloads, events, exports, firewall, guest_session, ha, handlers,
-    hardware, history, host_replacement, hosted_backups, instance_register, labs, lan_networks,
-    live_migration, log, membership, metrics, mirrors, name_claims, names, notifications, openapi,
-    overcommit, ownership, physical_disks, plans, pool_images, pool_moves, pool_restores, power, prometheus,
-    protection, quotas, records, rehearsals, replication, restore_points, restore_tests, revocations, screen,
-    self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups, users, vm_imports,
-    web_console,
+    hardware, history, host_interfaces, host_replacement, hosted_backups, instance_register, labs,
+    lan_networks, live_migration, log, membership, metrics, mirrors, name_claims, names, notifications,
+    openapi, overcommit, ownership, physical_disks, plans, pool_images, pool_moves, pool_restores, power,
+    prometheus, protection, quotas, records, rehearsals, replication, restore_points, restore_tests,
+    revocations, screen, self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups,
+    users, vm_imports, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -181,6 +181,8 @@ pub fn for_administrators() -> Vec<Route> {
         LIST_LAN_NETWORKS => lan_networks::list,
         SET_LAN_NETWORK => lan_networks::set,
         REMOVE_LAN_NETWORK => lan_networks::remove,
+        LIST_HOST_INTERFACES => host_interfaces::list,
+        CHANGE_HOST_INTERFACE => host_interfaces::change,
         GET_PROXY => pool_images::proxy,
         SET_PROXY => pool_images::set_proxy,
         REMOVE_PROXY => pool_images::remove_proxy,

@@ -5,6 +5,7 @@
 pub mod apps;
 pub mod certificates;
 pub mod firewall_authors;
+pub mod host_interfaces;
 pub mod labs;
 pub mod monitoring;
 pub mod names;
