@@ -5,6 +5,6 @@ pub mod commands;
 mod remotes;
 pub mod schedule;
 
-use host_runner_base::{images, state, sys};
+use host_runner_base::{images, network, state, sys};
 use host_runner_cluster::{cluster, notifications, updates};
 use host_runner_compute::{compute, host, hypervisor};

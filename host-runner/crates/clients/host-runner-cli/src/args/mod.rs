@@ -124,7 +124,7 @@ pub use lab::{LabAssignArgs, LabCommand, LabNameArgs};
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use lost_instance::LostInstanceCommand;
 pub use metrics::MetricsArgs;
-pub use network::{LanArgs, LanNetworkCommand, NetworkSetArgs};
+pub use network::{InterfaceChangeArgs, InterfaceCommand, LanArgs, LanNetworkCommand, NetworkSetArgs};
 pub use notifications::{HeartbeatArgs, MailServerArgs, NotificationAddressArgs, NotificationsCommand};
 pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
@@ -302,6 +302,13 @@ pub enum Command {
     /// Keep a guest in user-mode networking away from 127.0.0.1 (started by the agent, one per guest)
     #[command(hide = true)]
     LoopbackFilter(LoopbackFilterArgs),
+    /// Apply a change of the host's interfaces, and undo it unless it is confirmed (started by the agent)
+    #[command(hide = true)]
+    InterfaceWorker {
+        /// The agent's state directory
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
     /// Feed the host's watchdog (started by the agent while HA-protected guests run)
     #[command(hide = true)]
     Watchdog(WatchdogArgs),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use api::{DEFAULT_LAN, FixedAddress, LanNetwork};
 use clap::{Args, Subcommand};
 
-use super::{Clearable, JsonArgs, TargetArgs};
+use super::{Clearable, JsonArgs, TargetArgs, TimeoutArgs};
 
 /// Subcommands of `network`.
 #[derive(Debug, Subcommand)]
@@ -29,6 +29,67 @@ pub enum LanNetworkCommand {
         #[arg(value_name = "NAME")]
         name: String,
     },
+    /// Manage a host's own bonds, bridges and addresses
+    #[command(after_long_help = include_str!("topics/host_interfaces.txt"))]
+    Interface {
+        #[command(subcommand)]
+        command: InterfaceCommand,
+    },
+}
+
+/// Subcommands of `network interface`.
+#[derive(Debug, Subcommand)]
+pub enum InterfaceCommand {
+    /// List a host's wired NICs, bonds and bridges
+    List {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Create a bond, which takes over the addresses of its NICs
+    Bond {
+        #[command(flatten)]
+        change: InterfaceChangeArgs,
+        /// Two to eight NICs
+        #[arg(value_name = "NIC", required = true)]
+        ports: Vec<String>,
+        /// Use all NICs at once, with a switch that is set up for LACP [default: one at a time]
+        #[arg(long)]
+        lacp: bool,
+    },
+    /// Create a bridge, which takes over the addresses of its port
+    Bridge {
+        #[command(flatten)]
+        change: InterfaceChangeArgs,
+        /// A NIC or bond
+        #[arg(value_name = "PORT")]
+        port: String,
+    },
+    /// Give an interface that has no default route a static address
+    Address {
+        #[command(flatten)]
+        change: InterfaceChangeArgs,
+        /// IPv4 address, such as 10.10.10.1/30; or `none`
+        #[arg(value_name = "ADDRESS/PREFIX")]
+        address: String,
+    },
+    /// Remove a bond or bridge, and give its addresses back to a port
+    Remove(InterfaceChangeArgs),
+}
+
+/// Options of every change of an interface.
+#[derive(Debug, Args)]
+pub struct InterfaceChangeArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name of the interface
+    #[arg(value_name = "NAME")]
+    pub name: String,
+
+    #[command(flatten)]
+    pub wait: TimeoutArgs,
 }
 
 /// Options of `network set`.

@@ -41,6 +41,7 @@ mod import;
 mod incident;
 mod instance;
 mod instances;
+mod interface;
 mod kubeconfig;
 mod lab;
 mod lesson;
@@ -94,6 +95,7 @@ mod web_console;
 
 use std::error::Error;
 use std::fmt::Write as _;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -201,6 +203,7 @@ async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
         Command::PoolMove { command } => Box::pin(pool_move::run(&cli.common, command)).await,
         Command::Guard(guard_args) => Ok(run_guard(&guard_args)),
         Command::LoopbackFilter(filter_args) => Ok(run_loopback_filter(&filter_args)),
+        Command::InterfaceWorker { dir } => Ok(run_interface_worker(&dir)),
         Command::Watchdog(watchdog_args) => run_watchdog(&cli.common, &watchdog_args).await,
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
@@ -279,6 +282,17 @@ pub fn run_guard(args: &GuardArgs) -> ExitCode {
 /// Runs the loopback filter of one guest until that guest exits.
 pub fn run_loopback_filter(args: &LoopbackFilterArgs) -> ExitCode {
     loopback_filter::run(args)
+}
+
+/// Applies or undoes the change of an interface that the agent has planned.
+pub fn run_interface_worker(state_dir: &Path) -> ExitCode {
+    match crate::network::host_config::run_worker(state_dir) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            print_notice(&error.to_api().message);
+            ExitCode::FAILURE
+        }
+    }
 }
 
 async fn run_watchdog(common: &CommonArgs, args: &WatchdogArgs) -> Result<ExitCode, CommandError> {

@@ -7,7 +7,7 @@ use api::{HostInfo, NamedLanNetwork, SetLanNetwork};
 use super::client::{AgentClient, RequestError};
 use super::output::print_json;
 use super::table::{Align, Table};
-use super::{CommandError, edit, print, print_notice};
+use super::{CommandError, edit, interface, print, print_notice};
 use crate::args::{CommonArgs, LanNetworkCommand, NONE, NetworkSetArgs};
 
 /// Runs a `network` subcommand.
@@ -33,6 +33,7 @@ pub async fn run(common: &CommonArgs, command: LanNetworkCommand) -> Result<Exit
             removed.map_err(|err| agent.wrap_error(err))?;
             print_notice(&format!("the pool has no LAN network {name}"));
         }
+        LanNetworkCommand::Interface { command } => Box::pin(interface::run(common, command)).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
