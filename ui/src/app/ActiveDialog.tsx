@@ -40,6 +40,7 @@ const AddImageDialog = onDemand(async () => (await import('../features/images/Ad
 const RegistryDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).RegistryDialog);
 const ProxyDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).ProxyDialog);
 const LanNetworkDialog = onDemand(async () => (await import('../features/network/LanNetworkDialog')).LanNetworkDialog);
+const InterfaceDialog = onDemand(async () => (await import('../features/hosts/InterfaceDialog')).InterfaceDialog);
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
 const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
@@ -303,6 +304,8 @@ function DialogOfKind() {
       return <RegistryDialog stored={dialog.stored} takenNames={dialog.takenNames} />;
     case 'lan_network':
       return <LanNetworkDialog stored={dialog.stored} takenNames={dialog.takenNames} />;
+    case 'host_interface':
+      return <InterfaceDialog hostId={dialog.host} links={dialog.links} action={dialog.action} />;
     case 'proxy':
       return <ProxyDialog stored={dialog.stored} />;
     case 'import_source':

@@ -26,6 +26,11 @@ export function areForwardsUnfiltered(hosts: ReadonlyMap<string, PoolHost>, host
   return lacksLanFilter(host) || (canHoldVirtualIp(host) && [...hosts.values()].some((other) => canHoldVirtualIp(other) && lacksLanFilter(other)));
 }
 
+/** Whether the host's agent can list and change its bonds and bridges. */
+export function canChangeInterfaces({ host }: PoolHost): boolean {
+  return (host?.api_revision ?? 0) >= REVISION_V0_5;
+}
+
 /** Whether the host's agent can preview what the instances lack while a host is off. */
 export function canPreviewOutage({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;

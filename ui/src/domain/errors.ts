@@ -72,6 +72,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   lan_network_missing: ['network', 'machine'],
   lan_network_in_use: ['network', 'instances'],
   address_taken: ['address', 'name'],
+  interface_change_failed: ['name'],
   disk_move_failed: [],
   notification_failed: [],
   power_failed: [],
@@ -161,6 +162,7 @@ const CODES_WITH_USEFUL_MESSAGE: readonly ErrorCode[] = [
   'storage_unfit',
   'ceph_failed',
   'mount_failed',
+  'interface_change_failed',
   'disk_move_failed',
   'notification_failed',
   'power_failed',
@@ -181,6 +183,10 @@ const CODES_WITH_USEFUL_MESSAGE: readonly ErrorCode[] = [
 
 /** Reasons, by their message key, of which only the host's message has the particulars, such as a program's output. */
 const REASONS_WITH_USEFUL_MESSAGE: readonly string[] = [
+  'error.interface_change_failed.invalid',
+  'error.interface_change_failed.not_now',
+  'error.interface_change_failed.undone',
+  'error.interface_change_failed.unsupported',
   'error.invalid_name.storage',
   'error.no_network.blocked',
   'error.wrong_state.disk_failed',

@@ -119,6 +119,9 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RetentionReason: (reason) => [`restore_points.kept.${reason}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
+  BondMode: (mode) => [`interfaces.mode.${mode}`, `interfaces.mode.${mode}.hint`],
+  HostLinkKind: (kind) => [`interfaces.kind.${kind}`],
+  InterfaceChange: (action) => [`interfaces.${action}.open`],
   RosterProblem: (problem) => [`classes.roster.${problem}`],
   Safeguard: (safeguard) => [`protection.loss.${safeguard}`, `protection.lost.${safeguard}_other`],
   ScalingReason: (reason) => [`services.why.${reason}`],

@@ -12,8 +12,10 @@ import type {
   Firewall,
   HostAddress,
   HostOutcome,
+  HostLink,
   InstanceAction,
   InstanceRequest,
+  InterfaceChange,
   LostInstance,
   NamedLanNetwork,
   NamedProject,
@@ -119,6 +121,7 @@ export type OpenDialog =
   /** Edit a container registry, or without `stored` add one. `takenNames` are those of the others. */
   | { readonly kind: 'registry'; readonly stored: Registry | undefined; readonly takenNames: readonly string[] }
   | { readonly kind: 'lan_network'; readonly stored: NamedLanNetwork | undefined; readonly takenNames: readonly string[] }
+  | { readonly kind: 'host_interface'; readonly host: string; readonly links: readonly HostLink[]; readonly action: InterfaceChange['action'] }
   | { readonly kind: 'proxy'; readonly stored: ProxySettings | undefined }
   /** Save an instance's first disk as an image, from its current state or from a snapshot. */
   | { readonly kind: 'save_image'; readonly id: string; readonly snapshot: string | undefined }

@@ -11,7 +11,7 @@ import { listServices } from '../domain/services';
 import { SAMPLE_APP } from '../platform/testing/apps';
 import { SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
 import { SAMPLE_PROXY, SAMPLE_REGISTRY } from '../platform/testing/imageSources';
-import { SAMPLE_LAN_NETWORK } from '../platform/testing/lanNetworks';
+import { SAMPLE_LAN_NETWORK, SAMPLE_LINKS } from '../platform/testing/lanNetworks';
 import { SOURCE_FINGERPRINT, SOURCE_PASSWORD } from '../platform/testing/imports';
 import type { ScriptedPools } from '../platform/testing/pools';
 import { fixtureId, SCENES, TEMPLATES, TINY } from '../platform/testing/scenes';
@@ -527,6 +527,13 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'edit a registry': { scene: 'pool_images', open: ({ session }) => showDialog(session, { kind: 'registry', stored: SAMPLE_REGISTRY, takenNames: [] }) },
   'edit the proxy': { scene: 'pool_images', open: ({ session }) => showDialog(session, { kind: 'proxy', stored: SAMPLE_PROXY }) },
   'edit a LAN network': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'lan_network', stored: SAMPLE_LAN_NETWORK, takenNames: [] }) },
+  'create a bond': {
+    scene: 'hardware',
+    open: ({ session }) => {
+      const [host = ''] = session.pool.getState().pool.hosts.keys();
+      return showDialog(session, { kind: 'host_interface', host, links: SAMPLE_LINKS, action: 'create_bond' });
+    },
+  },
   'add an image': { scene: 'image_download', open: ({ session }) => showDialog(session, { kind: 'add_image', source: 'https://images.example/shop.qcow2' }) },
   'instance waiting for its image': { scene: 'image_download', open: ({ session }) => selectInstance(session, 'ubuntu-1', 'overview') },
   'capacity simulation': { scene: 'classroom', open: ({ session }) => showDialog(session, { kind: 'what_if' }) },

@@ -13,6 +13,7 @@ import { HostNetworkCard } from '../../features/hosts/HostNetworkCard';
 import { HostOverview } from '../../features/hosts/HostOverview';
 import { HostSummary } from '../../features/hosts/HostSummary';
 import { HostSystem } from '../../features/hosts/HostSystem';
+import { InterfacesCard } from '../../features/hosts/InterfacesCard';
 import { HostLogsTab, HostShellTab } from '../../features/hosts/HostTerminalTabs';
 import { HostGatewayCard } from '../../features/ingress/GatewayCards';
 import { InstanceTable } from '../../features/list/InstanceTable';
@@ -101,6 +102,7 @@ function HostTabContent({ host, tab }: { host: PoolHost; tab: HostTab }) {
             main={host.host && <HostNetworkCard info={host.host} />}
             aside={host.host?.door ? <HostGatewayCard host={host} /> : <HostClusterNetworkCard host={host} />}
           />
+          <InterfacesCard host={host} />
           {!host.host?.door && <HostGatewayCard host={host} />}
           <ExposuresCard host={host} />
         </>
