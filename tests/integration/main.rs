@@ -46,6 +46,7 @@ mod firewalls;
 mod foreign_vms;
 mod guest_console;
 mod history;
+mod host_interfaces;
 mod idle_pool;
 mod image_origin;
 mod ingress;

@@ -114,6 +114,10 @@ missing_system_tests() {
   has qemu-ga || echo qemu-guest-agent
   # A mail server for notifications.
   exists /usr/lib/python3/dist-packages/aiosmtpd || echo python3-aiosmtpd
+  # A network manager for test hosts. It leaves alone every interface that its files do not name.
+  has ifup || echo ifupdown
+  has brctl || echo bridge-utils
+  [ -e /etc/network/if-pre-up.d/ifenslave ] || echo ifenslave
   # A directory for the web console's sign-in.
   has slapd || echo slapd
   has ldapmodify || echo ldap-utils

@@ -45,6 +45,28 @@ fn nic_reaches_its_vlan_on_each_kind_of_bridge() {
 }
 
 #[test]
+fn bond_takes_over_the_address_and_survives_a_pulled_cable() {
+    if prerequisites::lacks_program("ifup") {
+        return;
+    }
+    let output = tempfile::tempdir().expect("create a temporary directory");
+    let lab = LabOptions {
+        log: "agent.log",
+        ..LabOptions::default()
+    };
+    run_in_lab(&lab, output.path(), || {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("lab/bonds");
+        Ok([script.into(), host_runner()?.into()].into())
+    });
+
+    let results = std::fs::read_to_string(output.path().join("bonds.txt"));
+    assert_eq!(
+        results.expect("read the script's results"),
+        "bonded: bond0\nfirst cable pulled: bond0\nbridged: br0\nremoved: eno1\n"
+    );
+}
+
+#[test]
 fn cluster_network_uses_kernel_wireguard() {
     let output = tempfile::tempdir().expect("create a temporary directory");
     let lab = LabOptions {
