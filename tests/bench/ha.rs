@@ -45,7 +45,7 @@ use api::RunState;
 
 use crate::agent_host::AgentHost;
 use crate::chaos::faults::Fault;
-use crate::chaos::writes::Protection;
+use crate::chaos::writes::{self, Protection, WriteStats};
 use crate::failover::{
     create_protected_instance, form_ha_pool_with, set_link_state, start_ha_pool, wait_for_instance,
 };
@@ -63,7 +63,7 @@ const FAILURE_ROUNDS: u64 = 5;
 const WRITE_ROUNDS: u64 = 9;
 
 /// The measurements, each named after its main figure.
-const MEASUREMENTS: [&str; 12] = [
+const MEASUREMENTS: [&str; 13] = [
     "agent_idle_cpu_percent",
     "failover_s",
     "failover_fast_s",
@@ -76,6 +76,7 @@ const MEASUREMENTS: [&str; 12] = [
     "fast_double_runs",
     "sync_acknowledged_writes_lost",
     "ceph_acknowledged_writes_lost",
+    "office_acknowledged_writes_lost",
 ];
 
 #[tokio::main]
@@ -97,8 +98,13 @@ async fn main() {
             "sync_write_vs_qemu_mirror" => report_write_cost().await,
             "double_runs" => report_double_runs("", false).await,
             "fast_double_runs" => report_double_runs("fast_", true).await,
-            "sync_acknowledged_writes_lost" => report_lost_writes("sync", Protection::Synchronous, 50),
-            "ceph_acknowledged_writes_lost" => report_lost_writes("ceph", Protection::Ceph, 10),
+            "sync_acknowledged_writes_lost" => {
+                report_lost_writes("sync", &writes::run(Protection::Synchronous, 50))
+            }
+            "ceph_acknowledged_writes_lost" => report_lost_writes("ceph", &writes::run(Protection::Ceph, 10)),
+            "office_acknowledged_writes_lost" => {
+                report_lost_writes("office", &chaos::office::run_schedules(20))
+            }
             _ => panic!("unknown figure {name}; expected one of {MEASUREMENTS:?}"),
         }
     }
@@ -149,8 +155,8 @@ async fn report_median(figure: &str, measure: impl AsyncFn() -> Duration) {
 }
 
 async fn time_shared_storage_failover() -> Duration {
-    let mut pool = LedgerPool::start().await;
-    let (ledger, _nas, standby) = pool.create_shared_ledger("ledger").await;
+    let (mut pool, _nas, _) = Box::pin(LedgerPool::start_office()).await;
+    let (ledger, _storage, standby) = pool.create_shared_ledger("ledger").await;
     vary_failure_time().await;
 
     let failed_at = Instant::now();
@@ -159,7 +165,7 @@ async fn time_shared_storage_failover() -> Duration {
 }
 
 async fn time_dead_disk_failover() -> Duration {
-    let pool = LedgerPool::start().await;
+    let (pool, _nas, _) = Box::pin(LedgerPool::start_office()).await;
     let ledger = pool.create_ledger_on_own_disk("ledger").await;
     vary_failure_time().await;
 
@@ -246,8 +252,7 @@ async fn report_double_runs(prefix: &str, is_fast: bool) {
     println!("bench {prefix}needless_stops {} guests", outcome.needless_stops);
 }
 
-fn report_lost_writes(prefix: &str, protection: Protection, default_schedules: u64) {
-    let stats = chaos::writes::run(protection, default_schedules);
+fn report_lost_writes(prefix: &str, stats: &WriteStats) {
     println!(
         "bench {prefix}_acknowledged_writes_lost {} writes",
         stats.lost_writes

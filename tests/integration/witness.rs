@@ -8,14 +8,7 @@ mod long {
     use crate::failover::{
         create_protected_instance, predict_recovery, set_link_state, wait_for_instance, wall_clock,
     };
-    use crate::witness_container::{Office, WITNESS_TIMEOUT, invite};
-
-    /// Returns true, and reports the skip, if the image cannot be built or run here.
-    fn lacks_container_tools() -> bool {
-        ["mmdebstrap", "umoci", "skopeo", "runc"]
-            .into_iter()
-            .any(prerequisites::lacks_program)
-    }
+    use crate::witness_container::{Office, WITNESS_TIMEOUT, invite, lacks_container_tools};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn restarted_container_lets_an_instance_fail_over() {

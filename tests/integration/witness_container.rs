@@ -19,9 +19,16 @@ const NAS_ADDRESS: &str = "198.19.7.3";
 /// Covers the alert's delay, and a restart of each member in turn.
 pub const WITNESS_TIMEOUT: Duration = Duration::from_secs(180);
 
+/// Returns true, and reports the skip, if the image cannot be built or run here.
+pub fn lacks_container_tools() -> bool {
+    ["mmdebstrap", "umoci", "skopeo", "runc"]
+        .into_iter()
+        .any(prerequisites::lacks_program)
+}
+
 /// A computer with a container runtime, the witness's image and one volume.
 pub struct Nas {
-    netns: TestHost,
+    pub netns: TestHost,
     dir: TempDir,
     runc: Option<Child>,
 }
@@ -187,13 +194,17 @@ pub struct Office {
     pub hosts: [AgentHost; 2],
     pub nas: Nas,
     pub compose: String,
-    _switch: TestHost,
+    pub switch: TestHost,
 }
 
 impl Office {
     pub async fn start() -> Self {
+        Self::form([AgentHost::new(), AgentHost::new()]).await
+    }
+
+    /// Like [`start`](Self::start), for hosts that are already running.
+    pub async fn form(hosts: [AgentHost; 2]) -> Self {
         let mut nas = Nas::new();
-        let hosts = [AgentHost::new(), AgentHost::new()];
         let [atlas, borea] = &hosts;
         let switch = TestHost::new().expect("switch is created");
         let connected = switch.act_as_switch([&atlas.netns, &borea.netns, &nas.netns]);
@@ -224,7 +235,7 @@ impl Office {
             hosts,
             nas,
             compose,
-            _switch: switch,
+            switch,
         }
     }
 }

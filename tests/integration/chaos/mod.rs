@@ -9,6 +9,7 @@
 //! [acknowledged writes](writes) with as many.
 
 pub mod faults;
+pub mod office;
 mod stamps;
 pub mod writes;
 

@@ -129,7 +129,10 @@ async fn inject_faults(pool: &mut LedgerPool, schedule: &[TimedFault]) {
 }
 
 /// Returns the instance's host if the pool is healthy, and a description of the problem otherwise.
-async fn owner_if_healthy(pool: &LedgerPool, ledger: Ledger) -> Result<usize, String> {
+async fn owner_if_healthy<const HOST_COUNT: usize>(
+    pool: &LedgerPool<HOST_COUNT>,
+    ledger: Ledger,
+) -> Result<usize, String> {
     let mut owners = Vec::new();
     for (index, host) in pool.hosts.iter().enumerate() {
         let info = host.client.host(&host.context).await;
@@ -150,7 +153,11 @@ async fn owner_if_healthy(pool: &LedgerPool, ledger: Ledger) -> Result<usize, St
 }
 
 /// Waits until the pool has been healthy for a while, and returns the instance's host.
-async fn wait_until_healthy(pool: &LedgerPool, ledger: Ledger, seed: u64) -> usize {
+pub(super) async fn wait_until_healthy<const HOST_COUNT: usize>(
+    pool: &LedgerPool<HOST_COUNT>,
+    ledger: Ledger,
+    seed: u64,
+) -> usize {
     let (mut last_problem, mut healthy_since) = (String::new(), Instant::now());
     let mut ticker = tokio::time::interval(HEALTH_POLL_INTERVAL);
     let is_stable = async || {
@@ -209,9 +216,17 @@ async fn run_schedule(seed: u64, ceph: Option<&SharedCeph>) -> (bool, usize) {
 /// Runs `SEEDS` schedules, by default `default_seeds`.
 pub fn run(protection: Protection, default_seeds: u64) -> WriteStats {
     let ceph = matches!(protection, Protection::Ceph).then(SharedCeph::start);
-    let results = run_seeds(default_seeds, async |seed| {
+    count_writes(default_seeds, async |seed| {
         run_schedule(seed, ceph.as_ref()).await
-    });
+    })
+}
+
+/// Runs `SEEDS` schedules, of which each returns whether an instance failed over, and the number of lost writes.
+pub(super) fn count_writes(
+    default_seeds: u64,
+    schedule: impl AsyncFn(u64) -> (bool, usize) + Sync,
+) -> WriteStats {
+    let results = run_seeds(default_seeds, schedule);
     let mut stats = WriteStats {
         failed_seeds: failed_seeds(&results),
         ..WriteStats::default()

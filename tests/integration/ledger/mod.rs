@@ -5,7 +5,7 @@
 
 pub mod report;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,7 @@ use crate::agent_host::{AgentHost, BOOT_TIMEOUT, add_shared_storage};
 use crate::boot_sector;
 use crate::chaos::faults::{Fault, FillableDisk};
 use crate::failover::form_ha_pool;
+use crate::witness_container::{Nas, Office};
 
 /// Index of the host on which instances are created.
 pub const OWNER: usize = 0;
@@ -52,10 +53,10 @@ struct PoolOptions {
     debian: Option<PathBuf>,
 }
 
-/// Three hosts with HA, whose guests have a [report](Report) port.
-pub struct LedgerPool {
-    pub hosts: [AgentHost; 3],
-    pub host_ids: [Uuid; 3],
+/// Hosts with HA, whose guests have a [report](Report) port.
+pub struct LedgerPool<const HOST_COUNT: usize = 3> {
+    pub hosts: [AgentHost; HOST_COUNT],
+    pub host_ids: [Uuid; HOST_COUNT],
     /// Memory of the ledgers that are created from now on.
     pub guest_memory: Mib,
     _switch: TestHost,
@@ -100,19 +101,46 @@ impl LedgerPool {
             has_tiny_linux,
             debian,
         } = options;
-        let start_host = |host| {
-            let netns = TestHost::new().expect("host namespace is created");
-            report::add_report_port(&netns, debian.as_deref());
+        let start = |host| {
             let disk = replica_disk.as_ref().filter(|_| host == REPLICA);
             let options = AgentOptions {
                 state_dir: disk.map(FillableDisk::state_dir),
                 with_tiny_image: has_tiny_linux && host == OWNER,
                 ..AgentOptions::default()
             };
-            AgentHost::start(netns, options)
+            start_host(options, debian.as_deref())
         };
-        let (hosts, switch) = form_ha_pool(std::array::from_fn(start_host)).await;
-        let mut host_ids = [Uuid::nil(); 3];
+        let (hosts, switch) = form_ha_pool(std::array::from_fn(start)).await;
+        Self::of(hosts, switch, replica_disk).await
+    }
+}
+
+fn start_host(options: AgentOptions, debian: Option<&Path>) -> AgentHost {
+    let netns = TestHost::new().expect("host namespace is created");
+    report::add_report_port(&netns, debian);
+    AgentHost::start(netns, options)
+}
+
+impl LedgerPool<2> {
+    /// Starts two hosts, whose third voter is a witness container. Also returns its NAS and its Compose file.
+    pub async fn start_office() -> (Self, Nas, String) {
+        let hosts = [(); 2].map(|()| start_host(AgentOptions::default(), None));
+        let office = Box::pin(Office::form(hosts)).await;
+        (
+            Self::of(office.hosts, office.switch, None).await,
+            office.nas,
+            office.compose,
+        )
+    }
+}
+
+impl<const HOST_COUNT: usize> LedgerPool<HOST_COUNT> {
+    async fn of(
+        hosts: [AgentHost; HOST_COUNT],
+        switch: TestHost,
+        replica_disk: Option<FillableDisk>,
+    ) -> Self {
+        let mut host_ids = [Uuid::nil(); HOST_COUNT];
         for (id, host) in host_ids.iter_mut().zip(&hosts) {
             *id = host.info().await.id;
         }
@@ -348,7 +376,7 @@ truncate -s 8G disk; mkfs.ext4 -q disk; mount -o loop disk ssd";
 
     /// Returns the records that were acknowledged on any host, and that the guest on `host` does not find.
     pub async fn lost_records(&self, host: usize, ledger: Ledger) -> Vec<Record> {
-        let history = [OWNER, REPLICA, WITNESS].map(|host| self.report(host, ledger.id).read_from(0));
+        let history: [_; HOST_COUNT] = std::array::from_fn(|host| self.report(host, ledger.id).read_from(0));
         let history = report::parse(&history.concat());
         let listing = self.list(host, ledger, b"l").await;
         report::lost_records(&history, &listing, ledger.disk_count)

@@ -213,7 +213,7 @@ impl Links {
             let link = self.unattached(port)?;
             match (link.kind(), kind) {
                 (Some(HostLinkKind::Nic), _) | (Some(HostLinkKind::Bond), MasterKind::Bridge) => {
-                    links.push(link)
+                    links.push(link);
                 }
                 _ => return invalid(format!("{port} is not a NIC")),
             }
