@@ -20,6 +20,7 @@ const NAS_ADDRESS: &str = "198.19.7.3";
 pub const WITNESS_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns true, and reports the skip, if the image cannot be built or run here.
+#[cfg(test)]
 pub fn lacks_container_tools() -> bool {
     ["mmdebstrap", "umoci", "skopeo", "runc"]
         .into_iter()

@@ -632,7 +632,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "lan_network_set" | "lan_network_remove" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "lan_network_set" | "lan_network_remove" | "interface_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "witness_invite" | "witness_remove" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1388,6 +1388,11 @@ state: TaskState,
 error: ApiError | null, };
 
 /**
+ * How a bond uses its NICs.
+ */
+export type BondMode = "active_backup" | "lacp";
+
+/**
  * An entry of the boot order.
  */
 export type BootDevice = { 
@@ -1832,7 +1837,11 @@ name: string,
 /**
  * State of the connection to the peer.
  */
-state: PeerState, };
+state: PeerState, 
+/**
+ * The links to the peer, best first. Empty unless there are several.
+ */
+links?: Array<PeerLink>, };
 
 /**
  * The error returned by a failed command.
@@ -2628,7 +2637,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "lan_network_missing" | "lan_network_in_use" | "address_taken" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "lan_network_missing" | "lan_network_in_use" | "address_taken" | "interface_change_failed" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * How an instance or a replica leaves a storage pool.
@@ -3107,7 +3116,7 @@ export type HaStatus = {
  */
 state: HaState, 
 /**
- * IDs of the hosts that run the cluster store (etcd).
+ * IDs of the hosts that run the cluster store (etcd), and of the witness container if it does.
  */
 machines: Array<string>, 
 /**
@@ -3622,6 +3631,36 @@ interface: string,
  * Its VLAN ID on that interface.
  */
 vlan?: number, };
+
+/**
+ * A wired NIC, bond or bridge of a host.
+ */
+export type HostLink = { 
+/**
+ * The kernel's name for it.
+ */
+name: string, 
+/**
+ * What it is.
+ */
+kind: HostLinkKind, 
+/**
+ * The bond or bridge that it is a port of.
+ */
+port_of: string | null, 
+/**
+ * Whether it is up and connected.
+ */
+has_carrier: boolean, 
+/**
+ * Its IPv4 addresses, such as `192.168.1.10/24`.
+ */
+addresses: Array<string>, };
+
+/**
+ * What a host's interface is.
+ */
+export type HostLinkKind = "nic" | "bond" | "bridge" | "unknown";
 
 /**
  * One host's metrics listener, or why its status is unknown.
@@ -5265,6 +5304,52 @@ guest_memory_mib?: Mib,
 loan?: MemoryLoan, };
 
 /**
+ * Body of `POST /v1/host/interface-changes`.
+ */
+export type InterfaceChange = { "action": "create_bond", 
+/**
+ * Name of the new bond.
+ */
+name: string, 
+/**
+ * Two to eight NICs, of which at most one has addresses.
+ */
+ports: Array<string>, 
+/**
+ * How it uses them.
+ */
+mode: BondMode, } | { "action": "create_bridge", 
+/**
+ * Name of the new bridge.
+ */
+name: string, 
+/**
+ * A NIC or bond.
+ */
+port: string, } | { "action": "remove", 
+/**
+ * Name of the bond or bridge.
+ */
+name: string, } | { "action": "set_address", 
+/**
+ * Name of the interface.
+ */
+name: string, 
+/**
+ * A static IPv4 address, such as `10.10.10.1/30`, or `null` for none.
+ */
+address: string | null, };
+
+/**
+ * Body of `POST /v1/failover/witness`.
+ */
+export type InviteWitness = { 
+/**
+ * Name or IP address of the computer that will run the container, with a port unless that is 7777.
+ */
+address: string, };
+
+/**
  * The restore tests of a backup job, as one host sees them.
  */
 export type JobRestoreTests = { 
@@ -6821,6 +6906,31 @@ image: Image,
 copy_mib: Mib, };
 
 /**
+ * A subnet in which a host and its peer both have a wired interface.
+ */
+export type PeerLink = { 
+/**
+ * This host's interface, such as `eno1`.
+ */
+interface: string, 
+/**
+ * The peer's address in the subnet.
+ */
+address: string, 
+/**
+ * The speed of the slower end, in Mbit/s. Absent if unknown.
+ */
+mbit_per_s?: number, 
+/**
+ * Whether the peer answers pings on the link. `connecting` until it first does.
+ */
+state: PeerState, 
+/**
+ * Whether the link carries the traffic between the two hosts.
+ */
+is_active: boolean, };
+
+/**
  * Reachability of a peer on the cluster network.
  */
 export type PeerState = "up" | "connecting" | "silent" | "unknown";
@@ -7616,7 +7726,11 @@ upkeep?: PoolAutomation,
 /**
  * IDs of the hosts that plans have suspended.
  */
-asleep?: Array<string>, };
+asleep?: Array<string>, 
+/**
+ * ID of the pool's witness container, once it has joined.
+ */
+witness_container?: string, };
 
 /**
  * The destination of a move to another pool.
@@ -8120,7 +8234,15 @@ device: string, } | { "kind": "interface_hung",
 /**
  * Name of the interface, such as `eno1`.
  */
-interface: string, } | { "kind": "storage_lost", 
+interface: string, } | { "kind": "cluster_link_down", 
+/**
+ * This host's interface on the link, such as `eno1`.
+ */
+interface: string, 
+/**
+ * Names of the hosts that no longer answer on it.
+ */
+hosts: Array<string>, } | { "kind": "storage_lost", 
 /**
  * Name of the storage pool.
  */
@@ -8396,7 +8518,11 @@ cause: HaObstacle,
 /**
  * The names of the instances.
  */
-instances: Array<string>, } | { "kind": "ha_voters_missing", 
+instances: Array<string>, } | { "kind": "witness_unavailable", 
+/**
+ * The cause.
+ */
+reason: string, } | { "kind": "ha_voters_missing", 
 /**
  * The number of voting hosts.
  */
@@ -11354,7 +11480,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "file_restore" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "instance_edit" | "batch" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "file_restore" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "instance_edit" | "interface_change" | "batch" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -11946,6 +12072,37 @@ class: string, };
  */
 export type WithheldSetting = "user_data" | "private_key" | "port_forwards" | "networks" | "shared_folders" | "devices";
 
+/**
+ * What starts a witness container. It cannot be retrieved again.
+ */
+export type WitnessInvitation = { 
+/**
+ * The Compose file. Its join code works once, within 24 hours.
+ */
+compose: string, };
+
+/**
+ * State of the witness container.
+ */
+export type WitnessState = "invited" | "expired" | "standby" | "voting" | "unavailable" | "unknown";
+
+/**
+ * The witness container, as seen by one host.
+ */
+export type WitnessStatus = { 
+/**
+ * Where the hosts reach it.
+ */
+address: string, 
+/**
+ * Its state.
+ */
+state: WitnessState, 
+/**
+ * Why it has not joined or does not work, if that is known.
+ */
+trouble?: string, };
+
 export type Command = AppCommand
   | { name: "enable_witness", args: { host: string } }
   | { name: "disable_witness", args: { host: string } }
@@ -11995,6 +12152,8 @@ export type Command = AppCommand
   | { name: "list_lan_networks", args: { host: string } }
   | { name: "set_lan_network", args: { host: string, name: string, request: SetLanNetwork } }
   | { name: "remove_lan_network", args: { host: string, name: string } }
+  | { name: "list_host_interfaces", args: { host: string } }
+  | { name: "change_host_interface", args: { host: string, request: InterfaceChange } }
   | { name: "get_proxy", args: { host: string } }
   | { name: "list_pool_images", args: { host: string } }
   | { name: "share_pool_image", args: { host: string, name: string } }
@@ -12011,6 +12170,9 @@ export type Command = AppCommand
   | { name: "evacuate_storage", args: { host: string, name: string } }
   | { name: "reopen_storage", args: { host: string, name: string } }
   | { name: "set_default_storage", args: { host: string, request: SetDefaultStorage } }
+  | { name: "get_witness_container", args: { host: string } }
+  | { name: "invite_witness_container", args: { host: string, request: InviteWitness } }
+  | { name: "remove_witness_container", args: { host: string } }
   | { name: "preview_host_replacement", args: { host: string, request: ReplaceHost } }
   | { name: "replace_host", args: { host: string, request: ReplaceHost } }
   | { name: "list_self_tests", args: { host: string } }
@@ -12101,6 +12263,8 @@ export type CommandResults = AppCommandResults & {
   list_lan_networks: Array<NamedLanNetwork>,
   set_lan_network: null,
   remove_lan_network: null,
+  list_host_interfaces: Array<HostLink>,
+  change_host_interface: Task,
   get_proxy: ProxySettings | null,
   list_pool_images: Array<PoolImage>,
   share_pool_image: null,
@@ -12117,6 +12281,9 @@ export type CommandResults = AppCommandResults & {
   evacuate_storage: EvacuationPlan,
   reopen_storage: null,
   set_default_storage: Array<Storage>,
+  get_witness_container: WitnessStatus | null,
+  invite_witness_container: WitnessInvitation,
+  remove_witness_container: null,
   preview_host_replacement: ReplacementPreview,
   replace_host: Task,
   list_self_tests: Array<SelfTest>,

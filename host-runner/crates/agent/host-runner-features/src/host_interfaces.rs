@@ -186,7 +186,11 @@ impl InterfaceChanger {
         }
 
         let voters = pool.store.as_ref().map_or(&[][..], |store| &store.machines);
-        let votes_left = peers.iter().filter(|peer| voters.contains(&peer.machine)).count();
+        let voting = self.ha.store().health().voting.unwrap_or_default();
+        let witness = pool.joined_witness().filter(|witness| voting.contains(witness));
+        let answering = peers.iter().map(|peer| peer.machine).chain(witness);
+
+        let votes_left = answering.filter(|voter| voters.contains(voter)).count();
         if voters.contains(&self.host()) && votes_left * 2 <= voters.len() {
             let reason =
                 "the pool would lose its quorum without this host; bring the other voting hosts back first";
