@@ -44,7 +44,11 @@ async fn one_command_takes_over_a_failed_hosts_shared_disks_and_nothing_runs_twi
 
     // A host that has only lost its peers still writes to the storage.
     set_link_state(atlas, "down");
-    borea.fail("replica promote files --yes --force", REFUSED, "machine-1");
+    borea.fail(
+        "replica promote files --yes --force",
+        REFUSED,
+        "still writes to the storage",
+    );
 
     Fault::PowerLoss.inject(atlas);
     borea.succeed(&promote_all);

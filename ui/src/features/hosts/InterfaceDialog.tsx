@@ -92,7 +92,13 @@ export function InterfaceDialog({ hostId, links, action }: InterfaceDialogProps)
         />
       )}
       {action === 'set_address' && (
-        <Field label={i18n.t('interfaces.address')} value={addressText} onValue={setAddressText} hint={i18n.t('interfaces.address.hint')} problem={addressProblem} />
+        <Field
+          label={i18n.t('interfaces.address')}
+          value={addressText}
+          onValue={setAddressText}
+          hint={i18n.t('interfaces.address.hint')}
+          problem={addressProblem}
+        />
       )}
     </FormDialog>
   );

@@ -96,7 +96,8 @@ export const network = {
   'interfaces.address': 'Static address',
   'interfaces.address.hint': 'Replaces the interface’s addresses. Leave it empty to remove them.',
   'interfaces.address.bad': 'Enter an IPv4 address with its prefix, such as 10.10.10.1/30.',
-  'interfaces.undo': 'The host is unreachable for a moment, and HA does not protect its instances meanwhile. If the change cuts it off, it undoes the change by itself.',
+  'interfaces.undo':
+    'The host is unreachable for a moment, and HA does not protect its instances meanwhile. If the change cuts it off, it undoes the change by itself.',
   'interfaces.started': 'The change has started. Its task shows the outcome.',
   'network.column.group': 'Group',
   'network.column.members': 'Members',

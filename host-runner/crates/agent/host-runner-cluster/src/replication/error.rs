@@ -174,6 +174,14 @@ pub enum ReplicationError {
         /// The owner's display name.
         host: String,
     },
+    /// The owner of disks on shared storage has not stopped, which no request can override.
+    #[error(
+        "cannot take the instance over: its owner {host} still writes to the storage; power that host off first"
+    )]
+    OwnerWrites {
+        /// The owner's display name.
+        host: String,
+    },
     /// Another host has a newer replica.
     #[error("cannot start this replica: {host} has a newer one")]
     NewerReplica {
@@ -283,6 +291,9 @@ impl ReplicationError {
             Self::OwnerAlive { host } => {
                 refused_takeover(&message, "owner_alive", host, "migrate it instead")
             }
+            Self::OwnerWrites { host } => ApiError::new(ErrorCode::MayRunElsewhere, message)
+                .with("why", "owner_alive")
+                .with("machine", host.as_str()),
             Self::NewerReplica { host } => {
                 refused_takeover(&message, "newer_replica", host, "start that replica instead")
             }

@@ -87,7 +87,7 @@ impl ReplicationManager {
             take_over.await
         } else {
             let host = self.host_name(heartbeats.owner);
-            Err(ReplicationError::OwnerAlive { host })
+            Err(ReplicationError::OwnerWrites { host })
         };
 
         if result.is_err()

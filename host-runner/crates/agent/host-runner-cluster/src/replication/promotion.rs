@@ -394,7 +394,7 @@ impl ReplicationManager {
         // There are no older disks to fall back on.
         if !takeover.has_owner_stopped() {
             let host = self.host_name(metadata.offer.from);
-            return Err(ReplicationError::OwnerAlive { host });
+            return Err(ReplicationError::OwnerWrites { host });
         }
         if current.dirs.len() < metadata.offer.sealed.len() {
             return Err(ReplicationError::NoReplica { id });
