@@ -19,10 +19,13 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   BackupObstacle: (cause) => [`checklist.unsaved.${cause}_other`],
   // Only the kinds that cannot be downloaded are explained.
   BackupEntryKind: (kind) => (kind === 'file' || kind === 'directory' ? [] : [`backup_files.download.${kind}`]),
+  BondMode: (mode) => [`interfaces.mode.${mode}`, `interfaces.mode.${mode}.hint`],
   BootDeviceKind: (kind) => [`hardware.part.${kind}`],
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
   CephHealthStatus: (status) => [`storage.ceph.health.${status}`],
+  HostLinkKind: (kind) => [`interfaces.kind.${kind}`],
+  InterfaceChange: (action) => [`interfaces.${action}.open`],
   // The pool's own bookkeeping is not listed.
   PoolBackupPart: (part) => (['tombstones', 'instances', 'unknown'].includes(part) ? [] : [`pool_restore.part.${part}`]),
   PoolRestoreScope: (scope) => [`pool_restore.scope.${scope}`],
@@ -119,9 +122,6 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RetentionReason: (reason) => [`restore_points.kept.${reason}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
-  BondMode: (mode) => [`interfaces.mode.${mode}`, `interfaces.mode.${mode}.hint`],
-  HostLinkKind: (kind) => [`interfaces.kind.${kind}`],
-  InterfaceChange: (action) => [`interfaces.${action}.open`],
   RosterProblem: (problem) => [`classes.roster.${problem}`],
   Safeguard: (safeguard) => [`protection.loss.${safeguard}`, `protection.lost.${safeguard}_other`],
   ScalingReason: (reason) => [`services.why.${reason}`],
@@ -144,6 +144,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   UserRole: (role) => [`users.role.${role}`],
   VmFormat: (format) => [`import.format.${format}`],
   VolumeObstacle: (obstacle) => [`backup_files.obstacle.${obstacle}`],
+  WitnessState: (state) => [`witness.state.${state}`],
 
   AccountChange: 'each variant is a button with its own label',
   Architecture: 'displayed as the host reports it',
