@@ -58,7 +58,7 @@ test('an administrator adds, upgrades and removes hosts, and exports an instance
     await press(page, 'Done');
 
     await app.openPage('Pool');
-    await expect(page.getByText('A third host has joined')).toBeVisible();
+    await expect(page.getByText('The pool has a third vote')).toBeVisible();
     await page.screenshot({ path: test.info().outputPath('checklist.png') });
   });
 

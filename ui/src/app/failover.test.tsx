@@ -1,9 +1,9 @@
 // High availability: its page, the recovery report, enabling and disabling it, and failback when a host returns.
 
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
-import type { HaStatus } from '../api/generated/contract';
+import type { HaStatus, HostRecovery } from '../api/generated/contract';
 import { initI18n } from '../i18n';
 import { fixtureId, buildHost, buildPool, UNREACHABLE } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
@@ -62,6 +62,21 @@ describe('the High availability page', () => {
     expect(await findRow('Replication', /^web /)).toHaveTextContent(/atlasboreaEvery 15 minutes4 min.*On/);
     await user.click(within(await findRow('Replication', /^files /)).getByRole('button', { name: 'Enable replication…' }));
     expect(await screen.findByRole('dialog', { name: 'Enable replication for files?' })).toBeVisible();
+  });
+
+  it('does not count the age of a replica that lacks no writes, as on shared storage', async () => {
+    const pool = threeHosts(true);
+    const instances = pool.instances
+      .filter(({ instance }) => instance.spec.name === 'wiki')
+      .map(({ instance }) => ({ instance: instance.id, outcome: { kind: 'stopped' }, data_loss: { kind: 'nothing' }, gap: null, fix: null }) as const);
+    const report: HostRecovery[] = [{ host: fixtureId(3), fenced: [], instances }];
+    const { platform, user, session: opened } = openScene('two', { pool });
+    session = opened;
+    const call = platform.call.bind(platform);
+    vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'recovery_report' ? (report as never) : call(name, args)));
+
+    await user.click(await screen.findByRole('link', { name: /^High availability/ }));
+    await waitFor(() => expect(screen.getByText('Oldest replica').parentElement).toHaveTextContent('4 minweb'));
   });
 
   it('calls nothing protected whose replica is on a host that is down', async () => {

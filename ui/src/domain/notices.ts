@@ -5,6 +5,7 @@ import type { I18n } from '../i18n/useI18n';
 import { outOfSyncItems, trustedFailureReport, type AttentionItem, type PoolObservation } from './attention';
 import { createHostNamer } from './displayNames';
 import { plannedDowntime } from './health';
+import { listLossless } from './recoveryReport';
 import { describeUnreplicated } from './unreplicated';
 import { syncStateOf } from './synchronousReplication';
 
@@ -27,8 +28,11 @@ function protectionNotices(observation: NoticeObservation, hasAlerts: boolean, i
   if (unreplicated) return [unreplicated];
   // Reassurance is out of place beside a current problem.
   if (hasAlerts || report.recovery.verdict !== 'recoverable') return [];
+  const lossless = listLossless(recoveries);
   const replicated = [...pool.instances.values()].flat().filter(({ copy }) => copy !== undefined);
-  const lossKey = replicated.every((instance) => syncStateOf(instance) === 'in_sync') ? 'sync.recovery' : 'recovery.replicated';
+  const lossKey = replicated.every((instance) => syncStateOf(instance) === 'in_sync' || lossless.has(instance.id))
+    ? 'recovery.lossless'
+    : 'recovery.replicated';
   const detail = i18n.join(i18n.t('recovery.any.more', { count: pool.hosts.size }), replicated.length > 0 ? i18n.t(lossKey) : undefined);
   return [{ id: 'capacity', tone: 'ok', title: i18n.t('recovery.any'), detail, remedies: [] }];
 }

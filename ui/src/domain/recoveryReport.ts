@@ -179,3 +179,9 @@ export function describeFix(fix: RecoveryFix, nameOf: NameLookup, i18n: I18n): s
     ...('count' in fix && { count: fix.count }),
   });
 }
+
+/** Returns the IDs of the instances that would lose no writes. With disks on shared storage, that holds however old the replica is. */
+export function listLossless(recoveries: readonly HostRecovery[]): ReadonlySet<string> {
+  const lossless = recoveries.flatMap(({ instances }) => instances).filter(({ data_loss: loss }) => loss.kind === 'nothing');
+  return new Set(lossless.map(({ instance }) => instance));
+}

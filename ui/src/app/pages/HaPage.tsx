@@ -1,7 +1,7 @@
 import { useMemo } from 'react';
 
 import { IfSupported } from '../../components/IfSupported';
-import { listMissedFailovers, RECOVERY_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
+import { listMissedFailovers, listLossless, RECOVERY_REPORT_INTERVAL_MS } from '../../domain/recoveryReport';
 import { listReplicationEntries } from '../../domain/replicas';
 import { PoolFailbackSections } from '../../features/ha/FailbackSection';
 import { HaActions } from '../../features/ha/HaActions';
@@ -30,7 +30,7 @@ export function HaPage() {
       <HaNotices pool={pool} />
       <OutageNotices pool={pool} />
       <ReplacementCard />
-      <HaTiles pool={pool} entries={entries} missedFailovers={missedFailovers} />
+      <HaTiles pool={pool} entries={entries} missedFailovers={missedFailovers} lossless={listLossless(current ?? [])} />
       <PoolFailbackSections />
       <IfSupported feature="recovery_report">
         <RecoveryReport pool={pool} report={report} />

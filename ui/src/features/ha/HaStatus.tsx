@@ -64,10 +64,11 @@ interface HaTilesProps {
   pool: Pool;
   entries: readonly ReplicationEntry[];
   missedFailovers: ReadonlySet<string>;
+  lossless: ReadonlySet<string>;
 }
 
 /** Quorum, failover capacity, the share of protected instances and the oldest replica. */
-export function HaTiles({ pool, entries, missedFailovers }: HaTilesProps) {
+export function HaTiles({ pool, entries, missedFailovers, lossless }: HaTilesProps) {
   const i18n = useI18n();
   const ha = summarizeHa(pool);
   const protectedCount = ha?.protectedInstances.filter(({ id }) => !missedFailovers.has(id)).length ?? 0;
@@ -81,7 +82,7 @@ export function HaTiles({ pool, entries, missedFailovers }: HaTilesProps) {
       >
         {protectedCount} <small>{i18n.t('ha.tile.protected.of', { count: entries.length })}</small>
       </Tile>
-      <OldestReplicaTile entries={entries} />
+      <OldestReplicaTile entries={entries} lossless={lossless} />
     </Tiles>
   );
 }
@@ -132,11 +133,11 @@ function CapacityTile({ pool, ha }: { pool: Pool; ha: HaSummary | undefined }) {
   );
 }
 
-function OldestReplicaTile({ entries }: { entries: readonly ReplicationEntry[] }) {
+function OldestReplicaTile({ entries, lossless }: Pick<HaTilesProps, 'entries' | 'lossless'>) {
   const i18n = useI18n();
   const now = useNow(10_000);
   const label = i18n.t('ha.tile.oldest');
-  const lagging = entries.filter(({ instance }) => syncStateOf(instance) !== 'in_sync');
+  const lagging = entries.filter(({ instance }) => syncStateOf(instance) !== 'in_sync' && !lossless.has(instance.id));
   const replicas = lagging.flatMap(({ instance, replica }) =>
     replica && instance.copy ? [{ instance, minutes: instance.copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : [],
   );

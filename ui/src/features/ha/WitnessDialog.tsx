@@ -92,7 +92,8 @@ function WitnessNotice({ witness: { address, state, trouble } }: { witness: Witn
   return (
     <div role="status">
       <p>{i18n.t(`witness.state.${state}`, { address })}</p>
-      {trouble !== undefined && <Notice tone="warn">{trouble}</Notice>}
+      {/* A container that is not running yet is no fault. */}
+      {trouble !== undefined && (state === 'invited' ? <small>{trouble}</small> : <Notice tone="warn">{trouble}</Notice>)}
     </div>
   );
 }

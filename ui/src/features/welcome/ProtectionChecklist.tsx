@@ -72,7 +72,7 @@ function Step({ item: { step, state, obstacles = [] }, onKeySaved }: { item: Che
     : ['checklist.add_host', () => openDialog({ kind: 'add_host' })];
   const actions: Record<ChecklistStep, readonly StepAction[]> = {
     second_host: [addHost],
-    third_host: [addHost],
+    third_host: [addHost, ['witness.open', () => openDialog({ kind: 'witness' })]],
     backups: [
       obstacles.length > 0
         ? ['checklist.open_backups', () => navigate({ page: 'backups' })]

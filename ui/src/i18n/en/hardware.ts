@@ -244,7 +244,7 @@ export const hardware = {
   'windows.locale.bad': 'Enter a language and a region, such as en-US.',
   'windows.edition': 'Edition',
   'windows.edition.hint': 'Leave empty to choose it during Setup.',
-  'start.hardware': 'The template also gives the instance: {{list}}',
+  'start.hardware': 'The instance also gets: {{list}}',
   'start.hardware.folder': 'the host’s shared folder {{name}}',
   'start.hardware.nics_one': '1 custom network interface',
   'start.hardware.nics_other': '{{count}} custom network interfaces',

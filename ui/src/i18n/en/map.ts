@@ -4,6 +4,7 @@ export const map = {
   'health.healthy_other': 'All {{count}} hosts healthy',
   'recovery.disks_one': '{{names}} has no replica: its disk would not survive a host failure.',
   'recovery.disks_other': '{{names}} have no replica: their disks would not survive a host failure.',
+  'recovery.lossless': 'A failover would lose no writes.',
   'recovery.replicated': 'Disks are replicated to other hosts: a failover would lose only writes since the last replication.',
   'health.service': 'Service {{name}} needs attention',
   'health.connecting': 'Connecting',

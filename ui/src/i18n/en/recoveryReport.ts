@@ -69,7 +69,7 @@ export const recoveryReport = {
   'report.fix.replicate': 'Replicate to {{host}}, which has the capacity.',
   'report.fix.protect': 'Turn on automatic failover in the replication settings.',
   'report.fix.replicate_synchronously': 'Synchronous replication loses none, but slows writes down.',
-  'report.fix.repair_replication': 'Resolve the error; the data at risk grows until then.',
+  'report.fix.repair_replication': 'Resolve the error to protect the instance again.',
   'report.fix.enable_ha': 'Enable HA for the pool.',
   'report.fix.start_host': 'Power on {{host}} or repair its network.',
   'report.fix.free_memory': 'Free {{size, mib}} of memory on {{host}}.',

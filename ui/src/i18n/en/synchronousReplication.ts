@@ -28,7 +28,6 @@ export const synchronousReplication = {
   'sync.attention.resynchronizing_one': 'The replica of {{names}} is resynchronizing',
   'sync.attention.resynchronizing_other': 'The replicas of {{names}} are resynchronizing',
   'sync.attention.resynchronizing.line': 'HA does not start a replica until it is in sync.',
-  'sync.recovery': 'Disks are replicated synchronously: a failover would lose no writes.',
   'sync.failover.available': 'The instance can fail over to its synchronous replica on {{host}}, which was last reported in sync.',
   'sync.failover.in_sync':
     '{{name}} starts on {{host}} from its synchronous replica. That was in sync when {{lost}} last reported, and lacks no writes unless it has become stale since.',

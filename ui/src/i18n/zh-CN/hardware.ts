@@ -245,7 +245,7 @@ export const hardware: InWords<typeof english> = {
   'windows.locale.bad': '请输入语言和地区，例如 zh-CN。',
   'windows.edition': '版本',
   'windows.edition.hint': '留空则在安装过程中选择。',
-  'start.hardware': '此模板还会为实例提供：{{list}}',
+  'start.hardware': '该实例还将获得：{{list}}',
   'start.hardware.folder': '主机的共享文件夹 {{name}}',
   'start.hardware.nics_one': '{{count}} 块自定义网卡',
   'start.hardware.nics_other': '{{count}} 块自定义网卡',

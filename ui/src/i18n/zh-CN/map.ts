@@ -7,6 +7,7 @@ export const map: InWords<typeof english> = {
   'health.healthy_other': '{{count}} 台主机运行正常',
   'recovery.disks_one': '{{names}} 没有副本，主机故障时磁盘数据将丢失。',
   'recovery.disks_other': '{{names}} 没有副本，主机故障时磁盘数据将丢失。',
+  'recovery.lossless': '故障转移不会丢失写入。',
   'recovery.replicated': '磁盘已复制到其他主机，故障转移仅会丢失上次复制后写入的数据。',
   'health.service': '服务 {{name}} 需要处理',
   'health.connecting': '正在连接',

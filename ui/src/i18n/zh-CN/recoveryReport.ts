@@ -72,7 +72,7 @@ export const recoveryReport: InWords<typeof english> = {
   'report.fix.replicate': '请复制到容量充足的 {{host}}。',
   'report.fix.protect': '请在复制设置中开启自动故障转移。',
   'report.fix.replicate_synchronously': '同步复制不会丢失写入，但会降低写入速度。',
-  'report.fix.repair_replication': '请排除该错误，否则可能丢失的数据将不断增加。',
+  'report.fix.repair_replication': '请排除该错误，以恢复对该实例的保护。',
   'report.fix.enable_ha': '请为资源池启用高可用。',
   'report.fix.start_host': '请开启 {{host}} 或修复其网络。',
   'report.fix.free_memory': '请在 {{host}} 上释放 {{size, mib}} 内存。',

@@ -31,7 +31,6 @@ export const synchronousReplication: InWords<typeof english> = {
   'sync.attention.resynchronizing_one': '{{names}} 的副本正在重新同步',
   'sync.attention.resynchronizing_other': '{{names}} 的副本正在重新同步',
   'sync.attention.resynchronizing.line': '副本同步完成前，高可用不会启动它。',
-  'sync.recovery': '磁盘已同步复制：故障转移不会丢失写入。',
   'sync.failover.available': '此实例可故障转移到 {{host}} 上的同步副本，其最近报告的状态为已同步。',
   'sync.failover.in_sync': '{{name}} 将在 {{host}} 上从同步副本启动。{{lost}} 最近一次报告时该副本已同步；只要此后未过期，就不会丢失写入。',
   'sync.failover.stale': '{{name}} 将在 {{host}} 上从未同步的副本启动，可能丢失上次检查点（{{age}}）之后的所有写入。',

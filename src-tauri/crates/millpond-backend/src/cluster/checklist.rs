@@ -24,6 +24,7 @@ const TESTED_HOSTS_RECORD: &str = "shared/checklist/tested-hosts";
 #[derive(Debug, Default)]
 struct PoolFacts {
     networked_hosts: usize,
+    has_witness_container: bool,
     has_backups: bool,
     has_unconfirmed_key: bool,
     /// The number of instances that get no backups which would outlive their host, by cause.
@@ -77,6 +78,7 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
     };
 
     let hosts = facts.networked_hosts;
+    let votes = hosts + usize::from(facts.has_witness_container);
     let has_backups = facts.has_backups;
     let unsaved = facts.unsaved_instances.iter().filter(|_| has_backups);
     let unsaved = unsaved.map(|(&cause, &instances)| ChecklistObstacle::Backups { cause, instances });
@@ -96,7 +98,7 @@ fn evaluate(facts: &PoolFacts) -> Vec<ChecklistItem> {
 
     vec![
         item(ChecklistStep::SecondHost, true, hosts >= 2),
-        item(ChecklistStep::ThirdHost, hosts >= 2, hosts >= 3),
+        item(ChecklistStep::ThirdHost, hosts >= 2, votes >= 3),
         ChecklistItem {
             obstacles: unsaved.collect(),
             ..item(
@@ -126,11 +128,13 @@ async fn gather_facts(app: &App, context: &RequestContext) -> Result<PoolFacts, 
     let (hosts, tested_hosts) = tokio::join!(recovery::observe(app, context), tested_hosts(app, context));
 
     let is_networked = |host: &&ObservedHost| host.info.links.is_some() && host.info.door.is_none();
+    let mut memberships = hosts.iter().filter_map(|host| host.info.pool.as_ref());
     let connected = hosts
         .iter()
         .filter(|host| host.is_connected && host.info.door.is_none());
     let mut facts = PoolFacts {
         networked_hosts: hosts.iter().filter(is_networked).count(),
+        has_witness_container: memberships.any(|pool| pool.witness_container.is_some()),
         has_backups: hosts.iter().any(|host| host.recovery_keys().next().is_some()),
         has_unconfirmed_key: false,
         unsaved_instances: BTreeMap::new(),
@@ -197,6 +201,7 @@ mod tests {
     fn protected_pool() -> PoolFacts {
         PoolFacts {
             networked_hosts: 4,
+            has_witness_container: false,
             has_backups: true,
             has_unconfirmed_key: false,
             unsaved_instances: BTreeMap::new(),
@@ -236,6 +241,10 @@ mod tests {
         assert_eq!(
             open_after(|facts| facts.networked_hosts = 2),
             [ChecklistStep::ThirdHost]
+        );
+        assert_eq!(
+            open_after(|facts| (facts.networked_hosts, facts.has_witness_container) = (2, true)),
+            []
         );
         assert_eq!(
             open_after(|facts| facts.unsaved_instances = [(BackupObstacle::SameDisk, 1)].into()),

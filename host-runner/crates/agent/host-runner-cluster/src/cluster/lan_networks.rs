@@ -145,6 +145,10 @@ impl<'a> LanSurvey<'a> {
             .pool
             .active_members()
             .find(|member| member.addresses.contains(&address.into()));
+        let witness = self
+            .pool
+            .witness_container()
+            .filter(|witness| witness.address.starts_with(&format!("{address}:")));
 
         let has_address = |user: &&LanUser| {
             user.lans
@@ -153,7 +157,8 @@ impl<'a> LanSurvey<'a> {
         };
         let instance = self.users.iter().filter(|user| user.id != id).find(has_address);
 
-        match host.map(|host| &host.name).or(instance.map(|user| &user.name)) {
+        let holder = host.map(|host| &host.name).or(instance.map(|user| &user.name));
+        match holder.or(witness.map(|witness| &witness.address)) {
             Some(holder) => Err(LanError::AddressTaken {
                 address,
                 holder: holder.clone(),
@@ -315,6 +320,24 @@ mod tests {
         assert_eq!(holder(existing, new, nic("dmz", "192.0.2.7")), None);
         assert_eq!(holder(existing, DC, nic("office", "192.0.2.7")), None);
         assert_eq!(holder(Presence::Lost, new, nic("office", "192.0.2.7")), None);
+    }
+
+    #[test]
+    fn address_of_the_witness_container_is_taken() {
+        let mut survey = survey(Presence::Existing);
+        let witness = json!({
+            "id": Uuid::nil(),
+            "address": "192.0.2.50:7777",
+            "invited_by": ATLAS,
+            "invited_at": Timestamp::default(),
+            "code_digest": "",
+        });
+        survey.pool.store =
+            Some(from_value(json!({"generation": 1, "machines": [], "witness": witness})).unwrap());
+        let is_free = |address| survey.check_address_free(DC, &nic("office", address)).is_ok();
+
+        assert!(!is_free("192.0.2.50"));
+        assert!(is_free("192.0.2.5"));
     }
 
     #[test]
