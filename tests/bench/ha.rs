@@ -99,11 +99,11 @@ async fn main() {
             "double_runs" => report_double_runs("", false).await,
             "fast_double_runs" => report_double_runs("fast_", true).await,
             "sync_acknowledged_writes_lost" => {
-                report_lost_writes("sync", &writes::run(Protection::Synchronous, 50))
+                report_lost_writes("sync", &writes::run(Protection::Synchronous, 50));
             }
             "ceph_acknowledged_writes_lost" => report_lost_writes("ceph", &writes::run(Protection::Ceph, 10)),
             "office_acknowledged_writes_lost" => {
-                report_lost_writes("office", &chaos::office::run_schedules(20))
+                report_lost_writes("office", &chaos::office::run_schedules(20));
             }
             _ => panic!("unknown figure {name}; expected one of {MEASUREMENTS:?}"),
         }
