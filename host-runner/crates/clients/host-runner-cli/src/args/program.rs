@@ -12,8 +12,7 @@ use super::help_topics::group_by_topic;
 use super::{Cli, CommonArgs};
 
 /// Commands that only `host-runner` has.
-const AGENT_COMMANDS: &str =
-    "serve connect receive guard loopback-filter interface-worker watchdog guests openapi simulate lesson";
+const AGENT_COMMANDS: &str = "serve connect receive guard loopback-filter interface-worker watchdog witness guests openapi simulate lesson";
 /// Commands whose output is a stream, a file's contents or a key, which `--json` must not replace.
 const RAW_OUTPUT: [&str; 22] = [
     "app exec",
