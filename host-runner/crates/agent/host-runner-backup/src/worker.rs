@@ -160,7 +160,7 @@ impl BackupManager {
 
             // Probe a target once for all instances: on a hung share, each probe can block a thread.
             if !probed.contains(&backup.target)
-                && let Err(error) = Box::pin(self.create_emptys(&setup)).await
+                && let Err(error) = Box::pin(self.prepare_for_backups(&setup)).await
             {
                 let others: Vec<DueBackup>;
                 (others, queue) = queue
@@ -178,7 +178,7 @@ impl BackupManager {
         }
     }
 
-    async fn create_emptys(&self, setup: &BackupSetup) -> Result<(), BackupError> {
+    async fn prepare_for_backups(&self, setup: &BackupSetup) -> Result<(), BackupError> {
         self.ensure_repository_exists(&setup.target).await?;
 
         // The backup itself reports a target that takes no writes.

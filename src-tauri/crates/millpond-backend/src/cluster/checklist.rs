@@ -128,13 +128,12 @@ async fn gather_facts(app: &App, context: &RequestContext) -> Result<PoolFacts, 
     let (hosts, tested_hosts) = tokio::join!(recovery::observe(app, context), tested_hosts(app, context));
 
     let is_networked = |host: &&ObservedHost| host.info.links.is_some() && host.info.door.is_none();
-    let mut memberships = hosts.iter().filter_map(|host| host.info.pool.as_ref());
     let connected = hosts
         .iter()
         .filter(|host| host.is_connected && host.info.door.is_none());
     let mut facts = PoolFacts {
         networked_hosts: hosts.iter().filter(is_networked).count(),
-        has_witness_container: memberships.any(|pool| pool.witness_container.is_some()),
+        has_witness_container: hosts.iter().any(|host| host.info.joined_witness().is_some()),
         has_backups: hosts.iter().any(|host| host.recovery_keys().next().is_some()),
         has_unconfirmed_key: false,
         unsaved_instances: BTreeMap::new(),
