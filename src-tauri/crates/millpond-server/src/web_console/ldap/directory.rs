@@ -7,13 +7,15 @@ use std::time::Duration;
 use api::{LdapSettings, Timestamp, UserRole};
 use futures::FutureExt as _;
 use http_client::ServerTrust;
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry};
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, StdStream};
 use tokio_util::task::AbortOnDropHandle;
+use url::Url;
 use uuid::Uuid;
 
 use super::entry::Entry;
 use super::fault::LdapFault;
 use super::schema::{Account, ROOT_DSE_ATTRIBUTES, Schema, base_of, member_filter};
+use super::start_tls::start_tls;
 use crate::web_console::identity::highest_role;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -191,11 +193,16 @@ impl Connection {
         let tls = ServerTrust::with_host_roots(ca_certificate).and_then(ServerTrust::into_client_config);
         let tls = tls.map_err(|error| LdapFault::Certificate(error.to_string()))?;
 
-        // With `ldaps`, the library ignores STARTTLS. With `ldap`, it fails unless the server agrees to it.
-        let settings = LdapConnSettings::new()
-            .set_config(Arc::new(tls))
-            .set_starttls(true);
-        let (driver, ldap) = guarded(LdapConnAsync::with_settings(settings, server)).await?;
+        let mut settings = LdapConnSettings::new().set_config(Arc::new(tls));
+
+        let mut url = Url::parse(server).map_err(LdapError::from)?;
+        if url.scheme() == "ldap" {
+            let stream = guarded(start_tls(&url)).await?;
+            settings = settings.set_std_stream(StdStream::Tcp(stream));
+            let _is_allowed = url.set_scheme("ldaps");
+        }
+
+        let (driver, ldap) = guarded(LdapConnAsync::from_url_with_settings(settings, &url)).await?;
         Ok(Self {
             ldap,
             _driver: AbortOnDropHandle::new(tokio::spawn(driver.drive())),
@@ -238,7 +245,7 @@ impl Connection {
         guarded(async {
             let found = self.ldap.search(base, scope, filter, attributes).await?;
             if scope == Scope::Base && NO_SUCH_ENTRY.contains(&found.1.rc) {
-                return Ok(Vec::new());
+                return Ok::<_, LdapError>(Vec::new());
             }
 
             let (entries, _) = found.success()?;
@@ -253,10 +260,10 @@ impl Connection {
 }
 
 /// Runs a request with a deadline. The library panics at a malformed response, which must fail only this request.
-async fn guarded<T>(request: impl Future<Output = Result<T, LdapError>>) -> Result<T, LdapFault> {
+async fn guarded<T, E: Into<LdapFault>>(request: impl Future<Output = Result<T, E>>) -> Result<T, LdapFault> {
     let request = AssertUnwindSafe(Box::pin(request)).catch_unwind();
     match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-        Ok(Ok(result)) => result.map_err(LdapFault::from),
+        Ok(Ok(result)) => result.map_err(Into::into),
         Ok(Err(_)) => Err(LdapFault::Malformed),
         Err(_) => Err(LdapFault::Unreachable("it does not answer".to_owned())),
     }
@@ -281,10 +288,10 @@ mod tests {
                 .read_exact(&mut vec![0; usize::from(header[1])])
                 .await
                 .unwrap();
-            client.write_all(response).await.unwrap();
+            let _may_be_cut_off = client.write_all(response).await;
 
             let mut rest = Vec::new();
-            client.read_to_end(&mut rest).await.unwrap();
+            let _may_be_reset = client.read_to_end(&mut rest).await;
             rest
         };
 
@@ -303,6 +310,25 @@ mod tests {
         let (fault, rest) = open_against(&protocol_error).await;
         assert!(matches!(fault, LdapFault::Refused(_)), "{fault}");
         assert!(rest.is_empty());
+    }
+
+    #[tokio::test]
+    async fn deeply_nested_response_to_starttls_is_an_error() {
+        // As deep as the limit allows, and far beyond it.
+        for depth in [120_u32, 100_000] {
+            let header = |below: u32| {
+                let [_, high, middle, low] = (below * if depth < 1_000 { 4 } else { 5 }).to_be_bytes();
+                if depth < 1_000 {
+                    vec![0x30, 0x82, middle, low]
+                } else {
+                    vec![0x30, 0x83, high, middle, low]
+                }
+            };
+            let nested: Vec<u8> = (0..depth).rev().flat_map(header).collect();
+
+            let (fault, _) = open_against(&nested).await;
+            assert!(matches!(fault, LdapFault::Malformed), "{fault}");
+        }
     }
 
     #[tokio::test]

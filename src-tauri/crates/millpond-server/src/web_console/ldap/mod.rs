@@ -9,6 +9,7 @@ mod directory;
 mod entry;
 mod fault;
 mod schema;
+mod start_tls;
 mod watch;
 
 use std::time::Duration;
