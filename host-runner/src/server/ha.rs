@@ -1,7 +1,9 @@
 //! Endpoints that enable and disable high availability (HA): automatic failover of instances when their host
 //! fails. Also those of the witness container.
 
-use api::{ApiError, ClusterConfig, EnableHa, InviteWitness, WitnessInvitation, WitnessStatus};
+use api::{
+    ApiError, ClusterConfig, EnableHa, ErrorCode, InviteWitness, PoolMember, WitnessInvitation, WitnessStatus,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -67,9 +69,29 @@ pub async fn remove_witness(State(api): State<ApiState>) -> Result<StatusCode, E
 }
 
 async fn check_agents_support_witness(api: &ApiState) -> Result<(), ApiError> {
-    for snapshot in api.pool_view.prompt_snapshots().await {
+    let snapshots = api.pool_view.prompt_snapshots().await;
+    for snapshot in &snapshots {
         let name = api.replication.host_name(snapshot.host.id);
         snapshot.host.check_witness_container(&name)?;
     }
-    Ok(())
+
+    // A host that is off may have an older agent, unless it was checked for the present witness or when it joined.
+    let pool = api.cluster_network.host_info().cluster_config();
+    let pool = pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let is_silent = |member: &&PoolMember| {
+        member.link.is_some()
+            && snapshots
+                .iter()
+                .all(|snapshot| snapshot.host.id != member.machine)
+    };
+    match pool.active_members().find(is_silent) {
+        Some(member) if pool.witness_container().is_none() => {
+            let message = format!(
+                "cannot add a witness container: {} does not respond; turn it on, or remove it from the pool",
+                member.name
+            );
+            Err(ApiError::new(ErrorCode::Unreachable, message).with("machine", member.name.as_str()))
+        }
+        _ => Ok(()),
+    }
 }

@@ -52,7 +52,7 @@ pub enum AdmissionError {
 impl HostAdmission<'_> {
     /// Makes the joiner enter the pool. Until [`admit`](Self::admit) succeeds, the pool does not know of it.
     pub async fn enter(&self, request: &EnterPool) -> Result<NewMember, AdmissionError> {
-        self.check_joiner_revision().await?;
+        self.check_joiner_revision(&request.pool).await?;
 
         let enter = || self.joiner.enter_pool(self.context, request);
         let entered = WIREGUARD_RETRY.run(enter, ClientError::is_timeout).await;
@@ -60,7 +60,7 @@ impl HostAdmission<'_> {
     }
 
     /// Refuses an older agent that would disregard settings of the pool.
-    async fn check_joiner_revision(&self) -> Result<(), AdmissionError> {
+    async fn check_joiner_revision(&self, pool: &ClusterConfig) -> Result<(), AdmissionError> {
         let joiner = self.joiner.host(self.context).await;
         let joiner = joiner.map_err(AdmissionError::Joiner)?;
         if joiner.revision() >= ApiRevision::CURRENT {
@@ -68,6 +68,12 @@ impl HostAdmission<'_> {
         }
 
         let refused = |error| AdmissionError::Joiner(ClientError::refused("join a pool", error));
+
+        if pool.witness_container().is_some() {
+            joiner
+                .check_witness_container(&joiner.hostname)
+                .map_err(refused)?;
+        }
 
         // Any host may prune any repository, so each must know all of the retentions.
         let backups = self.member.backups(self.context).await;
