@@ -1,5 +1,7 @@
 //! Endpoints for the pool's named LAN networks, and the claim of fixed addresses for the requests that give them out.
 
+use std::net::Ipv4Addr;
+
 use api::{ApiError, Instance, InstanceSpec, LanNetwork, NamedLanNetwork, SetLanNetwork};
 use axum::Json;
 use axum::extract::State;
@@ -73,4 +75,14 @@ pub async fn claim_addresses(
         survey.check_address_free(id, lan)?;
     }
     Ok(Some(claim))
+}
+
+/// Like [`claim_addresses`], for an address that is not an instance's: the virtual IP, or that of a new host.
+pub async fn claim_pool_address(api: &ApiState, address: Ipv4Addr) -> Result<NamespaceClaim, ApiError> {
+    let claim = Box::pin(Namespace::FixedAddresses.claim(api)).await?;
+    let snapshots = Box::pin(api.pool_view.prompt_snapshots()).await;
+
+    let survey = api.cluster_network.survey_lans(&snapshots)?;
+    survey.check_no_instance_has(address)?;
+    Ok(claim)
 }

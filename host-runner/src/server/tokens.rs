@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, parse_json};
+use super::lan_networks::claim_pool_address;
 use crate::host::hex;
 use crate::state::tombstones::Deletable as _;
 use crate::sys::steady_clock::trusted_now;
@@ -153,6 +154,15 @@ pub async fn set_automation(
         request.address = Some(String::new());
     }
 
+    // A stopped instance does not answer the probe for a conflict.
+    let _claim = match request
+        .address
+        .as_deref()
+        .and_then(|text| text.trim().parse().ok())
+    {
+        Some(address) => Some(claim_pool_address(&api, address).await?),
+        None => None,
+    };
     Ok(Json(api.auto_balancer.update_settings(&request).await?))
 }
 

@@ -167,6 +167,23 @@ impl<'a> LanSurvey<'a> {
         }
     }
 
+    /// Checks that no instance on any LAN has a fixed address that the pool wants for itself.
+    pub fn check_no_instance_has(&self, address: Ipv4Addr) -> Result<(), LanError> {
+        let has_it = |lan: &LanNetwork| {
+            lan.fixed_address
+                .as_ref()
+                .is_some_and(|fixed| fixed.address == address)
+        };
+
+        match self.users.iter().find(|user| user.lans.iter().any(has_it)) {
+            Some(user) => Err(LanError::AddressTaken {
+                address,
+                holder: user.name.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the interfaces that `settings` newly choose for single hosts, and drops those of hosts that have left.
     pub fn settle_hosts(
         &self,
