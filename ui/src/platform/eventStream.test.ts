@@ -38,13 +38,13 @@ it('keeps no HTTP connection, and reconnects to a server that has fallen silent 
   const unsubscribe = subscribeToEvents('token', '', listener);
   sockets[0]?.onopen?.();
   for (const data of [EVENT, '']) {
-    await vi.advanceTimersByTimeAsync(20_000);
+    await vi.advanceTimersByTimeAsync(10_000);
     sockets[0]?.onmessage?.({ data });
   }
   expect(listener.onEvent.mock.calls).toEqual([[{ kind: 'read_again' }]]);
   expect(listener.onDisconnect).not.toHaveBeenCalled();
 
-  await vi.advanceTimersByTimeAsync(30_000);
+  await vi.advanceTimersByTimeAsync(15_000);
   unsubscribe();
   await vi.advanceTimersByTimeAsync(60_000);
   expect(sockets.map((socket) => socket.close.mock.calls.length)).toEqual([1, 1]);

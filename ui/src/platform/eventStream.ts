@@ -9,8 +9,8 @@ import { createSocket, fetchInSession } from './browserSession';
 import type { UiEventListener } from './platform';
 
 const RECONNECT_DELAY_MS = 2000;
-/** The server sends something every 10 s. A host that loses power closes no connection, so only silence shows it. */
-const SILENCE_MAX_MS = 25_000;
+/** The server sends something every 4 s, and that of 0.4.0 every 10 s. A host that loses power closes no connection, so only silence shows it. */
+const SILENCE_MAX_MS = 12_000;
 
 /** Takes the JSON of an event, or an empty text for a sign of life. */
 type Receiver = (text: string) => void;

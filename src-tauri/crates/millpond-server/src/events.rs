@@ -19,7 +19,7 @@ use super::sessions::Session;
 use super::streams::PROTOCOL;
 
 /// Interval between keep-alive messages on an idle stream.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
 /// The page sends only control frames.
 const INCOMING_BYTES_MAX: usize = 1024;
 
