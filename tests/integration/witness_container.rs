@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::{HaState, InviteWitness, WitnessState, WitnessStatus};
 use serde_json::{Value, json};
-use support::{TestHost, host_runner, run, wait_until_async};
+use support::{TestHost, cache_dir, host_runner, run, wait_until_async};
 use tempfile::TempDir;
 
 use crate::agent_host::AgentHost;
@@ -27,6 +27,28 @@ pub fn lacks_container_tools() -> bool {
         .any(prerequisites::lacks_program)
 }
 
+/// Builds the image from the tests' `host-runner`, unless it is newer than that and its script.
+fn build_image() -> PathBuf {
+    let dir = cache_dir("witness").expect("directory is created");
+    let lock = File::create(dir.join("lock")).expect("lock file is created");
+    lock.lock().expect("the directory is locked");
+
+    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../host-runner/crates/shared/packages/build-witness-image.sh");
+    let build = r#"[ image.tar -nt "$1" ] && [ image.tar -nt "$2" ] && exit
+        strip -o host-runner "$2"
+        "$1" host-runner "$(dpkg --print-architecture)" test new.tar
+        mv new.tar image.tar"#;
+    let agent = host_runner().expect("the agent is built");
+    run(Command::new("sh")
+        .args(["-ec", build, "sh"])
+        .arg(script)
+        .arg(agent)
+        .current_dir(&dir))
+    .expect("the image is built");
+    dir.join("image.tar")
+}
+
 /// A computer with a container runtime, the witness's image and one volume.
 pub struct Nas {
     pub netns: TestHost,
@@ -35,22 +57,17 @@ pub struct Nas {
 }
 
 impl Nas {
-    /// Builds the image from the tests' `host-runner`, and imports it.
+    /// Imports the image.
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("directory is created");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../host-runner/crates/shared/packages/build-witness-image.sh");
-        let import = r#"strip -o host-runner "$2"
-            "$1" host-runner "$(dpkg --print-architecture)" test image.tar
-            skopeo --insecure-policy copy --quiet docker-archive:image.tar oci:images:witness
+        let import = r#"skopeo --insecure-policy copy --quiet "docker-archive:$1" oci:images:witness
             umoci unpack --image images:witness bundle
             mv bundle/config.json image.json"#;
         run(Command::new("sh")
             .args(["-ec", import, "sh"])
-            .arg(script)
-            .arg(host_runner().expect("the agent is built"))
+            .arg(build_image())
             .current_dir(dir.path()))
-        .expect("the image is built and imported");
+        .expect("the image is imported");
 
         Self {
             netns: TestHost::new().expect("the NAS is created"),
