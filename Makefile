@@ -41,6 +41,7 @@ PROGRAMS := $(BUILT)/packages/programs
 # Adds the agent's programs for ARM hosts to those for x86-64.
 BUILD_ARM := host-runner/crates/shared/packages/build-for-arm.sh $(PROGRAMS)/arm64
 WITNESS_IMAGE_SCRIPT := host-runner/crates/shared/packages/build-witness-image.sh
+STICK_SCRIPTS := host-runner/crates/agent/millpond-stick/image
 # The OpenTofu provider is a workspace of its own.
 PROVIDER_DIR := host-runner/integrations/opentofu
 PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
@@ -48,7 +49,7 @@ PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(B
 # The scripts that ShellCheck checks. Add each new one.
 CHECKED_SCRIPTS := .ci/run host-runner/tools/setup.sh host-runner/tools/setup/apt-install tests/release-check tests/boot-guest host-runner/tools/*-wrapper tests/build-released-*.sh \
 	host-runner/crates/agent/host-runner-features/src/apps/guest/boot.sh host-runner/crates/agent/host-runner-features/src/labs/interface.sh host-runner/crates/agent/host-runner-base/src/images/tiny/root/lab* \
-	$(WITNESS_IMAGE_SCRIPT) tests/write-release-fixture.sh host-runner/crates/agent/host-runner-backup/src/browse/file_restore/restore.sh
+	$(WITNESS_IMAGE_SCRIPT) tests/write-release-fixture.sh host-runner/crates/agent/host-runner-backup/src/browse/file_restore/restore.sh $(STICK_SCRIPTS)/*.sh
 # The parts of one script, which are checked together.
 APP_JOB_SCRIPT := $(addprefix host-runner/crates/agent/host-runner-features/src/apps/guest/,base.sh setup.sh project.sh)
 
@@ -59,10 +60,11 @@ LONG_lab := test(/^lab::(kvm_guest_|watchdog::|interrupted_launch::|saved_state:
 LONG_lab-rest := (package(tests) & test(/^lab::/)) - ($(LONG_lab))
 LONG_stacks := test(/^(stack_guests|stack_scripts)::long::/)
 LONG_debian := test(/^(apps|arm|foreign_vms)::long::|^(class_labs|elastic)::long::debian_/)
+LONG_stick := test(/^stick::long::/)
 LONG_provider := test(/^opentofu::long::/)
 LONG_solver := (package(planner) & test(/^plans::/)) | (package(host-runner) & test(/^plan_solver::/))
 LONG_released := test(/^mixed_versions::long::|^updates::long::released_agent_/)
-LONG_UNGROUPED := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_provider)) - ($(LONG_solver))
+LONG_UNGROUPED := test(/(^|::)long::/) - ($(LONG_released)) - ($(LONG_lab-rest)) - ($(LONG_stacks)) - ($(LONG_debian)) - ($(LONG_stick)) - ($(LONG_provider)) - ($(LONG_solver))
 LONG_pools-rest := ($(LONG_UNGROUPED)) & package(tests) \
 	& test(/^(agent_install|automation_clients|cli_guides|cli_verbs|containers|firewall_rules|firewalls|ingress|pool_network|self_test|services)::/)
 LONG_pools := (($(LONG_UNGROUPED)) & package(tests)) - ($(LONG_pools-rest))
@@ -86,7 +88,7 @@ SECONDS ?= 60
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice manual package-local package package-windows opentofu-provider dev demo gallery test test-system test-long test-opentofu test-install test-arm-host test-real-hosts soak release-check check format generate chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice manual package-local stick package package-windows opentofu-provider dev demo gallery test test-system test-long test-opentofu test-install test-arm-host test-real-hosts soak release-check check format generate chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = $(BUILT)/debug/run-tests
@@ -131,6 +133,12 @@ endef
 
 # The release builds for this computer. They differ only in the features of the small crate `millpond`.
 RELEASE := --locked --release --workspace --no-default-features --features millpond/web-console
+
+# Without the window, because the hosts that run `millpond-web` have no WebKit.
+define BUILD_LOCAL_AGENT
+$(CARGO) build $(RELEASE) --bin host-runner --bin microvm --bin millpond-init --bin millpond-web
+$(call COLLECT_AGENT,$(BUILT)/release)
+endef
 
 define BUILD_PACKAGES
 $(CARGO) build $(RELEASE) --features millpond/window --bin millpond --bin make-packages
@@ -178,10 +186,19 @@ dev: ## Serve the UI in a browser with hot reload; with a simulated pool: make d
 package-local: ## Build the Debian packages for this computer, and for hosts with the same or a newer system, in target/packages
 	host-runner/tools/setup.sh package-local
 	$(EMBEDDED_PARTS)
-	# Without the window, because the hosts that run `millpond-web` have no WebKit.
-	$(CARGO) build $(RELEASE) --bin host-runner --bin microvm --bin millpond-init --bin millpond-web
-	$(call COLLECT_AGENT,$(BUILT)/release)
+	$(BUILD_LOCAL_AGENT)
 	$(BUILD_PACKAGES)
+
+stick: ## Build the image of the USB stick that turns a PC into a host, in target/packages
+	host-runner/tools/setup.sh stick
+	$(EMBEDDED_PARTS)
+	$(BUILD_LOCAL_AGENT)
+	$(CARGO) build $(RELEASE) --bin millpond-stick --bin make-packages
+	$(BUILT)/release/make-packages --agent $(PROGRAMS) --out $(BUILT)/packages
+	npm --prefix ui run --silent build:stick -- --logLevel warn
+	$(STICK_SCRIPTS)/build-system.sh $(BUILT)/packages/millpond-agent_$(VERSION)_amd64.deb $(BUILT)/stick/files
+	$(STICK_SCRIPTS)/build-stick.sh $(BUILT)/stick/files $(BUILT)/release/millpond-stick target/stick/index.html \
+		$(BUILT)/packages/millpond_$(VERSION)_amd64.iso
 
 package: ## Build the published Debian packages, whose agent also runs on older systems and on ARM, and the witness's images, in target/packages
 	host-runner/tools/setup.sh package
@@ -244,7 +261,7 @@ test-system: ## Run the tests with agents, daemons and browsers; most need root:
 	run_suite 'Rust: agents, hosts and guests' $(NEXTEST) $(SYSTEM_TESTS) -E 'test(/$(FILTER)/)'
 	report_suites
 
-test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|pools-rest|ui|released|lab|lab-rest|stacks|debian|provider|solver] [FILTER=REGEX]
+test-long: ## Run a group of the long tests, as root: make test-long [GROUP=main|pools|pools-rest|ui|released|lab|lab-rest|stacks|debian|stick|provider|solver] [FILTER=REGEX]
 	[ -n '$(LONG_$(GROUP))' ] || [ '$(GROUP)' = ui ] || { echo 'make test-long: unknown group $(GROUP); `make help` lists them' >&2; exit 2; }
 	host-runner/tools/setup.sh test-long
 	$(EMBEDDED_PARTS)

@@ -23,6 +23,7 @@ stage windows 'make package-windows' src-tauri $CRATES/{shared/api,shared/ssh-cl
 stage arm 'make test-arm-host' $CRATES/{shared/packages,guest/millpond-init,agent/host-runner-compute/src/hypervisor/qemu}
 stage stacks "$MAKE_AS_CI test-long GROUP=stacks" $CRATES/shared/catalogue $CLUSTER/services
 stage debian "$MAKE_AS_CI test-long GROUP=debian" $CRATES/agent/host-runner-features/src/apps $CRATES/{shared/compose,shared/vm-formats,agent/host-runner-compute}
+stage stick "$MAKE_AS_CI test-long GROUP=stick" $CRATES/agent/{millpond-stick,pairing} ui/src/features/onboarding
 stage lab-rest "$MAKE_AS_CI test-long GROUP=lab-rest" tests/lab $CRATES/{agent/microvm,agent/microvm-api,agent/host-runner-compute/src/hypervisor}
 stage hosts-rest "$MAKE_AS_CI test-real-hosts STEPS=snapshot,migration,backup,ups,replacement" \
   $CRATES/agent/host-runner-features/src/replacement $CLUSTER/{replication,ups} $CRATES/{agent/host-runner-backup,agent/host-runner-base/src/storage}

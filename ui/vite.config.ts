@@ -1,10 +1,11 @@
+import { join } from 'node:path';
 import react from '@vitejs/plugin-react';
 import type { Plugin } from 'vite';
 import { defineConfig } from 'vitest/config';
 
 import { manual } from './plugins/manual';
 import { PRACTICE_DIR, practiceWasm } from './plugins/practiceWasm';
-import { singleFile } from './plugins/singleFile';
+import { singleFile, type SingleFileOptions } from './plugins/singleFile';
 
 /**
  * Tests that need no DOM. Starting a worker and a DOM for each file would take far longer than running it, so they share
@@ -23,6 +24,11 @@ const LOGIC_TESTS = [
 
 /** What `npm run test-app` runs: the slow tests of the whole app, and all that need the module from `make practice`. */
 const APP_TESTS = ['src/app/**/*.test.{ts,tsx}', 'src/platform/practice/practice.test.ts', 'src/session/lessons/player.test.ts'];
+
+const SINGLE_FILES: Readonly<Record<string, SingleFileOptions>> = {
+  practice: { product: 'practice', outDir: PRACTICE_DIR, fileName: 'millpond-practice.html', connectsTo: 'none' },
+  stick: { product: 'stick', outDir: join(PRACTICE_DIR, '../stick'), fileName: 'index.html', connectsTo: 'self' },
+};
 
 const DOM_OPTIONS = { environment: 'jsdom', setupFiles: ['src/testing/setup.ts'] };
 
@@ -52,14 +58,10 @@ function firstFrame(): Plugin {
 /**
  * `vite build` builds the UI. `vite build --mode testing` builds the test page, which runs the UI against a scripted
  * pool for screenshots and the drag benchmark. The production bundle never contains the scripted pool.
- * `vite build --mode practice` builds the practice pool as one HTML file.
+ * `vite build --mode practice` builds the practice pool as one HTML file, and `--mode stick` the page on the USB stick.
  */
 export default defineConfig(({ mode }) => ({
-  plugins: [
-    react(),
-    practiceWasm({ required: mode === 'practice' }),
-    mode === 'practice' ? singleFile({ entry: 'practice.html', outDir: PRACTICE_DIR, fileName: 'millpond-practice.html' }) : [firstFrame(), manual()],
-  ],
+  plugins: [react(), practiceWasm({ required: mode === 'practice' }), SINGLE_FILES[mode] ? singleFile(SINGLE_FILES[mode]) : [firstFrame(), manual()]],
   // Relative URLs work under both Tauri's custom protocol and the development server.
   base: './',
   build: {

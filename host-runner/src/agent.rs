@@ -396,7 +396,8 @@ fn build_api_state(
     let operations = operations::Environment::new(&config.paths, &mesh, &instances.task_log, (tasks, stop));
     let api = server::ApiState {
         batches: BatchRunner::open(state_dir, operations.clone()),
-        edits: EditRunner::open(state_dir, operations),
+        edits: EditRunner::open(state_dir, operations.clone()),
+        onboarding: operations::Onboarding::new(state_dir, operations),
         audit: AuditLog::new(state_dir),
         audit_copies: AuditCopies::new(state_dir),
         interfaces: InterfaceChanger::open(state_dir, &replication, &ha, &pool_view, (tasks, stop)),

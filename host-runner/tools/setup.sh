@@ -3,7 +3,7 @@
 #
 #   host-runner/tools/setup.sh GOAL...
 #
-# Goals: run run-headless demo practice manual check test test-system test-long bench package-local package package-windows
+# Goals: run run-headless demo practice manual check test test-system test-long bench package-local stick package package-windows
 #
 # It lists everything first, and at a terminal asks once, unless MILLPOND_SETUP_YES is set. It starts and enables no
 # service, and leaves the default Rust toolchain and the system's Node.js as they are. Packages come from apt-get; on
@@ -39,9 +39,10 @@ parts_of() {
     check) echo compiler app linters manual browser_modules ;;
     test) echo "$(parts_of run) window crate_tests solver" ;;
     test-system) echo "$(parts_of test) wasm manual ssh system_tests browser_modules" ;;
-    test-long) echo "$(parts_of test-system) long_tests" ;;
+    test-long) echo "$(parts_of test-system) long_tests stick" ;;
     bench) echo "$(parts_of test-long) benchmarks" ;;
     package-local) echo compiler app wasm manual ;;
+    stick) echo "$(parts_of package-local) stick" ;;
     package) echo "$(parts_of package-local) cross" ;;
     package-windows) echo "$(parts_of package) windows" ;;
     *) usage ;;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 33] = [
     ("database", &[]),
     ("inert-derive", &[]),
     ("input", &[]),
@@ -27,6 +27,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("millpond-init", &["api-types"]),
     ("agent-install", &["api-types", "packages"]),
     ("pool-ops", &["api", "input", "planner"]),
+    ("pairing", &["api", "pki"]),
+    ("millpond-stick", &["api", "host-runner-base", "pairing", "pki"]),
     (
         "host-runner-base",
         &[
@@ -110,6 +112,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
             "host-runner-cluster",
             "host-runner-compute",
             "http-client",
+            "pairing",
             "pki",
             "planner",
             "pool-ops",
@@ -125,6 +128,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
             "host-runner-cluster",
             "host-runner-compute",
             "host-runner-features",
+            "pairing",
             "pool-ops",
         ],
     ),

@@ -86,6 +86,7 @@ mod ssh_session;
 mod stack_guests;
 mod stack_scripts;
 mod stacks;
+mod stick;
 mod storage_failover;
 mod sync_replication;
 mod systemd_host;

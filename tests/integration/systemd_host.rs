@@ -38,7 +38,7 @@ pub const AGENT_BINARIES: [&str; 2] = ["host-runner", "microvm"];
 
 /// QEMU emulates AVX and SMAP slowly, and translates a program's code again for each random address. With XSAVE
 /// but without AVX, it breaks the signal handling of nested guests.
-const CPU: &str = "EPYC,+svm,+npt,-avx,-avx2,-fma,-f16c,-xsave,-smap,-smep";
+pub const CPU: &str = "EPYC,+svm,+npt,-avx,-avx2,-fma,-f16c,-xsave,-smap,-smep";
 const COMMAND_LINE: &str = "root=/dev/vda ro console=ttyS0 quiet panic=-1 mitigations=off highres=off nohz=off \
     cryptomgr.notests norandmaps nokaslr init_on_alloc=0 audit=0";
 

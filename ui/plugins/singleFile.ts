@@ -1,4 +1,4 @@
-// Builds a page as one HTML file that needs no server and cannot use the network.
+// Builds a page as one HTML file that loads nothing else.
 
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -9,14 +9,17 @@ import type { Plugin } from 'vite';
 
 const NOTICES_SCRIPT = fileURLToPath(new URL('../../host-runner/crates/shared/packages/notices.mjs', import.meta.url));
 
-interface SingleFileOptions {
-  readonly entry: string;
+export interface SingleFileOptions {
+  /** Names the entry page, and the code whose licences the file carries. */
+  readonly product: 'practice' | 'stick';
+  /** Whether its script may send requests to the server that it has come from. */
+  readonly connectsTo: 'none' | 'self';
   readonly outDir: string;
   readonly fileName: string;
 }
 
 /** Inlines the script, styles, fonts and licence notices into the entry page. */
-export function singleFile({ entry, outDir, fileName }: SingleFileOptions): Plugin {
+export function singleFile({ product, connectsTo, outDir, fileName }: SingleFileOptions): Plugin {
   return {
     name: 'single-file',
     enforce: 'post',
@@ -27,7 +30,7 @@ export function singleFile({ entry, outDir, fileName }: SingleFileOptions): Plug
         assetsInlineLimit: Number.MAX_SAFE_INTEGER,
         chunkSizeWarningLimit: Number.MAX_SAFE_INTEGER,
         cssCodeSplit: false,
-        rollupOptions: { input: entry, output: { inlineDynamicImports: true } },
+        rollupOptions: { input: `${product}.html`, output: { inlineDynamicImports: true } },
       },
     }),
     generateBundle: {
@@ -40,7 +43,7 @@ export function singleFile({ entry, outDir, fileName }: SingleFileOptions): Plug
           Reflect.deleteProperty(bundle, file.fileName);
           return file.type === 'chunk' ? file.code : Buffer.from(file.source).toString();
         };
-        const source = inlinePage({ html: take('.html'), script: take('.js'), style: take('.css'), notices: collectNotices(outDir) });
+        const source = inlinePage({ html: take('.html'), script: take('.js'), style: take('.css'), notices: collectNotices(outDir, product) }, connectsTo);
         const leftOver = Object.keys(bundle);
         if (leftOver.length > 0) this.error(`cannot inline ${leftOver.join(', ')}`);
         this.emitFile({ type: 'asset', fileName, source });
@@ -49,12 +52,13 @@ export function singleFile({ entry, outDir, fileName }: SingleFileOptions): Plug
   };
 }
 
-function inlinePage({ html, script, style, notices }: Record<'html' | 'script' | 'style' | 'notices', string>): string {
+function inlinePage({ html, script, style, notices }: Record<'html' | 'script' | 'style' | 'notices', string>, connectsTo: string): string {
   // In a script element, these sequences would end the element or change how the rest of it is parsed.
   const code = script.replace(/<(?=\/script|!--)/gi, '\\x3C');
   const policy = [
     "default-src 'none'",
     `script-src 'sha256-${createHash('sha256').update(code).digest('base64')}' 'wasm-unsafe-eval'`,
+    `connect-src '${connectsTo}'`,
     "style-src 'unsafe-inline'",
     'img-src data:',
     'font-src data:',
@@ -69,9 +73,9 @@ function inlinePage({ html, script, style, notices }: Record<'html' | 'script' |
 }
 
 /** The file is passed around on its own, so it carries the licences of the code in it. */
-function collectNotices(dir: string): string {
+function collectNotices(dir: string, product: string): string {
   const path = join(dir, 'third-party.txt');
   mkdirSync(dir, { recursive: true });
-  execFileSync(process.execPath, [NOTICES_SCRIPT, path, 'practice']);
+  execFileSync(process.execPath, [NOTICES_SCRIPT, path, product]);
   return readFileSync(path, 'utf8');
 }

@@ -92,6 +92,7 @@ mod upgrade;
 mod ups;
 mod users;
 mod vm_imports;
+mod waiting_hosts;
 mod web_console;
 
 use std::sync::Arc;
@@ -131,7 +132,7 @@ use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::monitoring::upgrade_notice::UpgradeNotice;
 use crate::names::NameManager;
 use crate::notifications::{Notifier, PoolNotifier};
-use crate::operations::{BatchRunner, EditRunner};
+use crate::operations::{BatchRunner, EditRunner, Onboarding};
 use crate::power::PowerManager;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
@@ -200,6 +201,7 @@ pub struct ApiState {
     pub upgrade_notice: Arc<UpgradeNotice>,
     pub power: Arc<PowerManager>,
     pub interfaces: Arc<InterfaceChanger>,
+    pub onboarding: Arc<Onboarding>,
     pub notifier: Arc<Notifier>,
     pub pool_notifier: Arc<PoolNotifier>,
     pub incidents: Arc<IncidentLog>,

@@ -17,7 +17,7 @@ use super::{
     openapi, overcommit, ownership, physical_disks, plans, pool_images, pool_moves, pool_restores, power,
     prometheus, protection, quotas, records, rehearsals, replication, restore_points, restore_tests,
     revocations, screen, self_test, services, snapshots, stacks, storage_pools, tasks, tokens, updates, ups,
-    users, vm_imports, web_console,
+    users, vm_imports, waiting_hosts, web_console,
 };
 
 pub type Route = (&'static Operation, MethodRouter<ApiState>);
@@ -183,6 +183,13 @@ pub fn for_administrators() -> Vec<Route> {
         REMOVE_LAN_NETWORK => lan_networks::remove,
         LIST_HOST_INTERFACES => host_interfaces::list,
         CHANGE_HOST_INTERFACE => host_interfaces::change,
+        LIST_WAITING_HOSTS => waiting_hosts::list,
+        GET_WAITING_HOST => waiting_hosts::show,
+        INSPECT_WAITING_HOST => waiting_hosts::inspect,
+        CHECK_WAITING_HOST => waiting_hosts::check,
+        ONBOARD_HOST => waiting_hosts::onboard,
+        GET_STICK_IMAGE => waiting_hosts::stick_image,
+        READ_STICK_CHUNK => waiting_hosts::stick_chunk,
         GET_PROXY => pool_images::proxy,
         SET_PROXY => pool_images::set_proxy,
         REMOVE_PROXY => pool_images::remove_proxy,

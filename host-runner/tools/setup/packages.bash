@@ -175,6 +175,10 @@ missing_long_tests() {
   [ -d /usr/share/AAVMF ] || echo qemu-efi-aarch64
   [ -e /usr/lib/binfmt.d/qemu-aarch64.conf ] || echo qemu-user-static
   has sfdisk || echo fdisk
+  # Reads the code on the screen of a PC that has booted from the stick, and makes the volumes of its former owner.
+  has zbarimg || echo zbar-tools
+  has mkntfs || echo ntfs-3g
+  has lvm || echo lvm2
   # The real clients of the integrations.
   has prometheus || echo prometheus
   has ansible-playbook || echo ansible-core
@@ -193,6 +197,15 @@ missing_cross() {
   has umoci || echo umoci
   has aarch64-linux-gnu-strip || echo binutils-aarch64-linux-gnu
   python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
+}
+
+# What builds the USB stick's image.
+missing_stick() {
+  has mmdebstrap || echo mmdebstrap debian-archive-keyring
+  has mksquashfs || echo squashfs-tools
+  has xorriso || echo xorriso
+  has mformat || echo mtools
+  has sbverify || echo sbsigntool
 }
 
 missing_windows() {

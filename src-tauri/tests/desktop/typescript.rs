@@ -28,7 +28,7 @@ fn constant(doc: &str, name_and_type: &str, value: &impl serde::Serialize) -> St
 }
 
 /// Returns the declarations of the values that the UI shares with the agent.
-fn constants() -> [String; 4] {
+fn constants() -> [String; 5] {
     let hardware_bounds = BTreeMap::from([
         ("cd_drives", Hardware::CD_DRIVES),
         ("devices", Hardware::DEVICES),
@@ -49,6 +49,11 @@ fn constants() -> [String; 4] {
             "Name of the CD image with the VirtIO drivers for Windows.",
             "VIRTIO_WIN_IMAGE",
             &VIRTIO_WIN_IMAGE,
+        ),
+        constant(
+            "The smallest disk that the USB stick installs on, in MiB.",
+            "STICK_DISK_SIZE_MIN",
+            &api::STICK_DISK_SIZE_MIN,
         ),
         constant(
             "The smallest guest that Windows 11 accepts, without a name or an installer.",
@@ -104,6 +109,7 @@ fn generate_bindings() -> String {
     declarations.visit::<AccountChange>();
     declarations.visit::<TotpSetup>();
     declarations.visit::<UploadedPackage>();
+    declarations.visit::<api::ConsoleInvitation>();
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();

@@ -40,6 +40,7 @@ const AddImageDialog = onDemand(async () => (await import('../features/images/Ad
 const RegistryDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).RegistryDialog);
 const ProxyDialog = onDemand(async () => (await import('../features/images/SourceDialogs')).ProxyDialog);
 const LanNetworkDialog = onDemand(async () => (await import('../features/network/LanNetworkDialog')).LanNetworkDialog);
+const OnboardDialog = onDemand(async () => (await import('../features/onboarding/OnboardDialog')).OnboardDialog);
 const InterfaceDialog = onDemand(async () => (await import('../features/hosts/InterfaceDialog')).InterfaceDialog);
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
@@ -122,6 +123,8 @@ function DialogOfKind() {
   switch (dialog?.kind) {
     case 'add_host':
       return <AddHostDialog retryAddress={dialog.again} upgradeHostId={dialog.upgrade} />;
+    case 'onboard_host':
+      return <OnboardDialog pc={dialog.pc} />;
     case 'power':
       return <PowerDialog id={dialog.host} action={dialog.action} />;
     case 'join_cluster_network':

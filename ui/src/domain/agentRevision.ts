@@ -50,3 +50,8 @@ export function canRehearse({ host }: PoolHost): boolean {
 export function canCreateDefaultStorage({ host }: PoolHost): boolean {
   return (host?.api_revision ?? 0) >= REVISION_V0_5;
 }
+
+/** Whether the host's agent can find and install PCs that have booted from the USB stick. */
+export function canOnboardHosts({ host }: PoolHost): boolean {
+  return (host?.api_revision ?? 0) >= REVISION_V0_5;
+}

@@ -73,6 +73,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   lan_network_in_use: ['network', 'instances'],
   address_taken: ['address', 'name'],
   interface_change_failed: ['name'],
+  onboarding_failed: [],
   disk_move_failed: [],
   notification_failed: [],
   power_failed: [],
@@ -110,6 +111,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'address_taken',
   'backup',
   'broken',
+  'device',
   'disk_failed',
   'disk_has_data',
   'disk_in_use',
@@ -139,6 +141,7 @@ const REASONS_WITHOUT_DETAILS: readonly string[] = [
   'key_not_kept',
   'key_not_enough',
   'slow_snapshot',
+  'stick',
   'virtual_ip',
   'witness',
   'witness_container',
@@ -191,6 +194,10 @@ const REASONS_WITH_USEFUL_MESSAGE: readonly string[] = [
   'error.interface_change_failed.unsupported',
   'error.invalid_name.storage',
   'error.no_network.blocked',
+  'error.onboarding_failed.installation',
+  'error.onboarding_failed.malformed_words',
+  'error.onboarding_failed.not_restarted',
+  'error.onboarding_failed.wrong_stage',
   'error.wrong_state.disk_failed',
   'error.wrong_state.disk_in_use',
   'error.wrong_state.evacuation_incomplete',
@@ -254,7 +261,7 @@ export function formatError(error: ApiError, i18n: MessageLookup): string {
  * `shop` stay intact.
  */
 const CAPITALIZABLE_WORDS =
-  /^(?:a|access|all|an|another|backup|backups|cannot|conflicting|contract|data|directory|disk|disks|duplicate|each|events|expected|failed|host|image|in|instance|instances|invalid|it|its|kernel|line|lost|malformed|missing|most|no|none|not|nothing|notifications|only|pool|port|replica|request|response|restore|service|some|stack|storage|that|the|there|this|too|unknown|you)(?= )/;
+  /^(?:a|access|all|an|another|backup|backups|cannot|conflicting|contract|data|directory|disk|disks|duplicate|each|enter|events|expected|failed|host|image|in|instance|instances|invalid|it|its|kernel|line|lost|malformed|missing|most|no|none|not|nothing|notifications|only|pool|port|replica|request|response|restore|service|some|stack|storage|that|the|there|this|too|unknown|word|you)(?= )/;
 
 /** Turns a host's message (lower case, no full stop) into a sentence, so that another sentence can follow it. */
 export function toSentence(text: string): string {

@@ -24,6 +24,10 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
   CephHealthStatus: (status) => [`storage.ceph.health.${status}`],
+  HardwareCheckKind: (kind) => [`onboard.check.${kind}`],
+  HardwareOutcome: (outcome) => [`onboard.outcome.${outcome}`],
+  WaitingProblem: (problem) => [`onboard.problem.${problem}`, `onboard.problem.${problem}.short`],
+  WaitingStage: (stage) => [`onboard.stage.${stage}`],
   HostLinkKind: (kind) => [`interfaces.kind.${kind}`],
   InterfaceChange: (action) => [`interfaces.${action}.open`],
   // The pool's own bookkeeping is not listed.

@@ -37,6 +37,7 @@ export function createHttpPlatform(token: string, pool = FIRST_POOL): Platform {
       return requestJson(token, path, uuidV7(), file.slice(start, end));
     },
     downloadInBrowser: (session, download) => downloadInBrowser(token, query, { session, download }),
+    downloadStick: (download) => downloadInBrowser(token, query, download),
     downloadExport: isWebConsoleToken(token) ? (download) => downloadInBrowser(token, query, download) : undefined,
     uploadPackage: isWebConsoleToken(token) ? (file, onProgress) => uploadPackage(token, file, onProgress) : undefined,
     isRemote: !['localhost', '127.0.0.1', '[::1]'].includes(location.hostname),

@@ -16,6 +16,7 @@ import type {
   UiEvent,
   UploadedFile,
   UploadedPackage,
+  StickImage,
 } from '../api/generated/contract';
 import type { ManualAddress } from '../domain/manual';
 import type { PlatformFeature } from '../domain/platformFeatures';
@@ -140,6 +141,8 @@ export interface Platform {
   readonly uploadChunk?: (host: string, upload: string, file: File, start: number, end: number) => Promise<UploadedFile>;
   /** Hands an exported file to the browser. Without it, the backend saves the files in a folder. */
   readonly downloadExport?: ((download: ExportDownload) => Promise<void>) | undefined;
+  /** Hands a host's image of the USB stick to the browser. Without it, the backend saves the file. */
+  readonly downloadStick?: ((download: { host: string; stick: StickImage }) => Promise<void>) | undefined;
   /** Gives the web console an agent's package to install on hosts. */
   readonly uploadPackage?: ((file: File, onProgress: (percent: number) => void) => Promise<UploadedPackage>) | undefined;
   /** Available only in the web console, which has neither SSH keys nor files of its own. */

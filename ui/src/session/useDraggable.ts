@@ -8,7 +8,7 @@ import { useSession } from '.';
 import { IDLE_DRAG, type LiftedItem, AUTO_PLACE_TARGET } from './dragStore';
 
 /** Distance the pointer must travel before a press counts as a drag instead of a click, in CSS pixels. */
-const DRAG_THRESHOLD_PX = 4;
+export const DRAG_THRESHOLD_PX = 4;
 
 interface PointerPress {
   readonly pointerId: number;

@@ -32,6 +32,7 @@ import type {
   Template,
   UpsSettings,
   User,
+  WaitingHost,
 } from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
@@ -59,6 +60,7 @@ export type OpenDialog =
   | { readonly kind: 'remove_unlisted_host'; readonly host: UnlistedHost }
   /** Replace a host; by default, one that is unreachable. */
   | { readonly kind: 'replace_host'; readonly host?: string }
+  | { readonly kind: 'onboard_host'; readonly pc?: WaitingHost }
   | { readonly kind: 'recover_quorum' }
   | { readonly kind: 'self_test' }
   | { readonly kind: 'new_app'; readonly dropped?: NamedProject; readonly size?: AppSize; readonly host?: string | undefined }

@@ -2,6 +2,7 @@
 //
 //   node notices.mjs FILE             for the packages
 //   node notices.mjs FILE practice    for the practice pool's HTML file
+//   node notices.mjs FILE stick       for the page and the program on the USB stick
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,9 +10,16 @@ import { fileURLToPath } from 'node:url';
 
 const [target, product] = process.argv.slice(2);
 const root = join(dirname(fileURLToPath(import.meta.url)), '../../../..');
-const PLATFORMS = product === 'practice' ? ['wasm32-unknown-unknown'] : ['x86_64-unknown-linux-gnu', 'aarch64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'];
-const PROGRAMS = product === 'practice' ? ['practice'] : ['host-runner', 'microvm', 'millpond-init', 'millpond'];
-const NPM_PROJECTS = product === 'practice' ? ['ui'] : ['ui', 'ui/manual'];
+const PRODUCTS = {
+  packages: {
+    platforms: ['x86_64-unknown-linux-gnu', 'aarch64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'],
+    programs: ['host-runner', 'microvm', 'millpond-init', 'millpond'],
+    projects: ['ui', 'ui/manual'],
+  },
+  practice: { platforms: ['wasm32-unknown-unknown'], programs: ['practice'], projects: ['ui'] },
+  stick: { platforms: ['x86_64-unknown-linux-gnu'], programs: ['millpond-stick'], projects: ['ui'] },
+};
+const { platforms: PLATFORMS, programs: PROGRAMS, projects: NPM_PROJECTS } = PRODUCTS[product ?? 'packages'];
 const IS_LICENCE = /^(licen[cs]e|copying|copyright|notice|unlicense)/i;
 
 /** Returns the Rust packages linked into the binaries on one platform. */

@@ -1,4 +1,4 @@
-//! Streams a file from a backup or an export to the browser's download manager.
+//! Streams a file from a backup, an export or the USB stick's image to the browser's download manager.
 //!
 //! A browser cannot add the session's token to a download, so the page first exchanges it for a ticket in the URL.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BackupDownload, ExportChunk, ExportFile};
+use api::{BackupDownload, ExportChunk, ExportFile, StickImage};
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::header;
@@ -50,13 +50,17 @@ pub(super) enum TicketRequest {
         export: Uuid,
         file: ExportFile,
     },
+    Stick {
+        host: Uuid,
+        stick: StickImage,
+    },
 }
 
 impl TicketRequest {
     fn host(&self) -> Uuid {
         match self {
             Self::Backup { session, .. } => session.host,
-            Self::Export { host, .. } => *host,
+            Self::Export { host, .. } | Self::Stick { host, .. } => *host,
         }
     }
 
@@ -64,6 +68,7 @@ impl TicketRequest {
         match self {
             Self::Backup { download, .. } => download.local_name(),
             Self::Export { file, .. } => file.name.clone(),
+            Self::Stick { stick, .. } => stick.file_name(),
         }
     }
 
@@ -71,6 +76,7 @@ impl TicketRequest {
         match self {
             Self::Backup { download, .. } => download.size_bytes,
             Self::Export { file, .. } => Some(file.size_bytes),
+            Self::Stick { stick, .. } => Some(stick.size_bytes),
         }
     }
 
@@ -100,6 +106,7 @@ impl TicketRequest {
                 };
                 client.export_chunk(context, *instance, *export, &chunk).await
             }
+            Self::Stick { .. } => client.stick_chunk(context, at).await,
         }
     }
 }

@@ -269,7 +269,7 @@ without_identity: boolean, } } | { "name": "instance_snapshot", "args": { machin
 /**
  * Where to search, if not in the host's own backup target.
  */
-place: BackupLocation, } } | { "name": "host_add", "args": { request: AddHostRequest, } } | { "name": "host_add_from_package", "args": { request: AddHostRequest, package: string, } } | { "name": "host_remove", "args": { machine: string, } } | { "name": "host_drain_set", "args": { machine: string, draining: boolean, } } | { "name": "maintenance_enter", "args": { host: string, 
+place: BackupLocation, } } | { "name": "host_add", "args": { request: AddHostRequest, } } | { "name": "host_add_from_package", "args": { request: AddHostRequest, package: string, } } | { "name": "host_onboard", "args": { host: string, request: OnboardHost, } } | { "name": "stick_save", "args": { host: string, } } | { "name": "host_remove", "args": { machine: string, } } | { "name": "host_drain_set", "args": { machine: string, draining: boolean, } } | { "name": "maintenance_enter", "args": { host: string, 
 /**
  * A recently generated drain plan for the host that strands no instance.
  */
@@ -395,7 +395,7 @@ instance: string | null, range: MetricsRange, style: ChartStyle, } };
 /**
  * Result type of each command, keyed by the command's name. Used only to generate TypeScript.
  */
-export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, rehearsal_preview: Array<RehearsalPreviewCopy>, rehearsal_start: Array<BatchStepStatus>, rehearsal_extend: null, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, backup_session_restore: FileRestore, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+export type AppCommandResults = { window_open: InitialState, pool_get: PoolSnapshot, templates_list: Array<Template>, template_save: Template, template_remove: null, template_export: SavedFile, template_file_get: TextFile, template_file_parse: Template, template_read: Template, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, instance_create: Instance, batch_preview: BatchPreview, batch_create: BatchOutcome, instance_act: Instance | null, instances_act: Array<BatchStepStatus>, instances_replicate: Array<BatchStepStatus>, rehearsal_preview: Array<RehearsalPreviewCopy>, rehearsal_start: Array<BatchStepStatus>, rehearsal_extend: null, labs_reset: Array<BatchStepStatus>, batch_progress: Array<BatchStepStatus> | null, batch_cancel: null, image_save: null, instance_snapshot: Instance, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, host_storage: string | null, host_backups: BackupActionResult, backups_find: Array<BackupInfo>, host_add: AddHostOutcome, host_add_from_package: AddHostOutcome, host_onboard: Task, stick_save: string, host_remove: null, host_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, host_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, agent_install: AddHostOutcome | null, agent_install_cancel: boolean, agent_upgrade: AddHostOutcome | null, agent_upgrade_with_login: AddHostOutcome | null, agent_uninstall: UninstallOutcome, host_suggest: Array<HostSuggestion>, host_power_set: null, pool_members_list: Array<PoolMember>, quorum_recover: Task, unlisted_host_remove: null, host_wake: null, cluster_network_join: Array<HostOutcome>, service_set: null, service_scale: null, service_schedule_set: null, service_budget_set: null, service_check_path: string | null, service_check_path_set: null, service_public_set: null, service_roll_out: null, service_roll_back: null, compose_built_in: Array<NamedProject>, compose_catalog: Array<CatalogApp>, compose_read: NamedProject, compose_review: ComposeReview, compose_app_launch: Instance, compose_app_create: Instance, compose_app_definition: AppDefinition, compose_app_apply: Instance, compose_app_deploy: Instance, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_kubeconfig: string, stack_secrets: Array<Role>, ingress_enable: null, ingress_ports_set: null, ingress_disable: null, ha_enable: null, ha_disable: null, automation_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, users_remove: Array<BatchStepStatus>, roster_decode: RosterFile, class_preview: ClassPreview, class_enroll: Array<Enrollment>, qr_encode: Array<QrSymbol>, instance_migrate: Instance, instance_migrate_to_storages: Instance, replica_promote: null, plan_apply: string, migrations_apply: string, plan_control: null, cluster_network_leave: null, host_log: Array<LogLine>, notifications_test: Array<HostOutcome>, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, backup_session_restore: FileRestore, export_start: null, export_step: ExportProgress, export_discard: null, export_prepare: InstanceExport, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, imports_start: Array<ImportOutcome>, import_request_get: StartImport | null, host_audit: AuditPage, host_audit_copy: AuditPage, host_site_set: null, user_key_authorize: null, port_tunnel_open: PortTunnel, file_upload: FileUpload, file_upload_cancel: boolean, recycle_bin_list: Array<RecycleBinItem>, instance_update: Instance, hardware_set: Instance, image_upload: null, image_download_cancel: null, image_delete_everywhere: null, registry_save: null, proxy_save: null, container_log: ContainerLog, default_login_get: DefaultLogin, instances_restore: Array<BatchStepStatus>, instances_purge: Array<BatchStepStatus>, activity_list: ActivityPage, plan_generate: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, checklist_get: Array<ChecklistItem>, checklist_dismiss: null, recovery_key_confirm: null, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, inventory_file_get: TextFile, settings_set: Settings, release_check: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * A container of an app, as the guest reports it.
@@ -632,7 +632,7 @@ disk: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "lan_network_set" | "lan_network_remove" | "interface_change" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "witness_invite" | "witness_remove" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "guest_session_open" | "app_deploy" | "app_read" | "app_update" | "app_configure" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "rehearsal_copy" | "rehearsal_extend" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backup_file_restore" | "backups_check" | "backups_remove_damaged" | "instance_give_up" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_lock" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "batch_start" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "image_share" | "image_unshare" | "registry_change" | "registry_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "proxy_change" | "lan_network_set" | "lan_network_remove" | "interface_change" | "host_onboard" | "disk_erase" | "storage_evacuate" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "web_console_set" | "web_console_disable" | "identity_admit" | "sign_in" | "sign_out" | "credentials_set" | "certificate_set" | "certificate_remove" | "power_schedule_set" | "pool_wake" | "pool_shutdown" | "lab_save" | "lab_delete" | "lab_assign" | "lab_withdraw" | "lab_action" | "domain_set" | "domain_remove" | "name_publish" | "name_unpublish" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "self_test_start" | "failover_drill" | "witness_invite" | "witness_remove" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1964,6 +1964,19 @@ error: ApiError, };
 export type Consistency = "at_rest" | "frozen" | "power_cut" | "unknown";
 
 /**
+ * The way into the web console of a host that has just started a pool.
+ */
+export type ConsoleInvitation = { 
+/**
+ * The same invitation at each address of the host.
+ */
+links: Array<string>, 
+/**
+ * Fingerprint of the console's certificate, if that is self-signed.
+ */
+fingerprint?: string, };
+
+/**
  * Credentials for an instance's console.
  */
 export type ConsoleLogin = { 
@@ -2637,7 +2650,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "lan_network_missing" | "lan_network_in_use" | "address_taken" | "interface_change_failed" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "shutdown_timed_out" | "restart_required" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "restore_incomplete" | "storage_unfit" | "storage_in_use" | "lan_network_missing" | "lan_network_in_use" | "address_taken" | "interface_change_failed" | "onboarding_failed" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "self_test_failed" | "guest_agent_failed" | "app_failed" | "container_failed" | "pull_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "lab_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * How an instance or a replica leaves a storage pool.
@@ -3232,6 +3245,28 @@ shared_folders?: Array<SharedFolderMount>,
 windows_setup?: WindowsSetup, };
 
 /**
+ * The result of one test of a PC's hardware.
+ */
+export type HardwareCheck = { 
+/**
+ * What was tested.
+ */
+kind: HardwareCheckKind, 
+/**
+ * How it went.
+ */
+outcome: HardwareOutcome, 
+/**
+ * What was seen, with a remedy if there is one, in English.
+ */
+detail: string, };
+
+/**
+ * A test of a PC's hardware.
+ */
+export type HardwareCheckKind = "guest" | "network" | "watchdog" | "disk" | "wake_on_lan" | "unknown";
+
+/**
  * The parts of a spec that the guest sees as hardware. Body of `PUT /v1/instances/{id}/hardware`.
  */
 export type HardwareConfig = { 
@@ -3251,6 +3286,44 @@ networks: Array<NetworkSpec>,
  * The hardware section.
  */
 hardware: Hardware, };
+
+/**
+ * How a test of a PC's hardware went.
+ */
+export type HardwareOutcome = "passed" | "warning" | "failed" | "unknown";
+
+/**
+ * How a PC's hardware has fared. It has no serial numbers, names or addresses.
+ */
+export type HardwareReport = { 
+/**
+ * Millpond's version.
+ */
+version: string, 
+/**
+ * The kernel's release.
+ */
+kernel: string, 
+/**
+ * The PC's vendor and model.
+ */
+model: string, 
+/**
+ * The firmware's version, and how it has booted.
+ */
+firmware: string, 
+/**
+ * The CPU's model.
+ */
+cpu: string, 
+/**
+ * Its memory.
+ */
+memory_mib: Mib, 
+/**
+ * The results.
+ */
+checks: Array<HardwareCheck>, };
 
 /**
  * The virtual hardware that a host can provide.
@@ -3614,6 +3687,31 @@ api_version: string,
  * Which members of an instance the agent knows. Absent if the agent is no longer supported.
  */
 api_revision?: ApiRevision, };
+
+/**
+ * How a PC is to be installed.
+ */
+export type HostInstallation = { 
+/**
+ * The host's name.
+ */
+name: string, 
+/**
+ * One disk, or two for a mirror. They are erased.
+ */
+disks: Array<DiskToErase>, 
+/**
+ * How it is attached to the LAN.
+ */
+network: InstalledNetwork, 
+/**
+ * Public keys for the login `admin`, each as a line of `authorized_keys`.
+ */
+ssh_keys: Array<string>, 
+/**
+ * Password of that login, of 8 to 256 characters. Required unless it has a key.
+ */
+password?: string, };
 
 /**
  * A named LAN network on one host.
@@ -4590,6 +4688,27 @@ percent: number | null, };
  * Current step of an agent installation.
  */
 export type InstallStep = "sending" | "packages" | "agent" | "start" | "check";
+
+/**
+ * How an installed host's bridge, `br0`, is attached to the LAN.
+ */
+export type InstalledNetwork = { 
+/**
+ * One NIC, or up to eight for a bond. By default, the NIC on which the PC has been reached.
+ */
+nics: Array<string>, 
+/**
+ * How a bond uses its NICs.
+ */
+bond_mode: BondMode, 
+/**
+ * The host's own VLAN, 1 to 4094. By default, its frames are untagged.
+ */
+vlan?: number, 
+/**
+ * By default, the host asks DHCP.
+ */
+fixed_address?: FixedAddress, };
 
 /**
  * An instance (VM), as reported by its host.
@@ -6758,6 +6877,19 @@ roles: { [key in string]: UserRole },
  * The quota that a user gets at their first sign-in.
  */
 quota: Quota, };
+
+/**
+ * Body of `POST /v1/onboarding`.
+ */
+export type OnboardHost = { 
+/**
+ * The PC.
+ */
+access: WaitingHostAccess, 
+/**
+ * Required if its stage is `ready`. Without it, an installation that is under way or done is continued.
+ */
+installation?: HostInstallation, };
 
 /**
  * Body of `PUT /v1/backup-sessions/{id}`.
@@ -11180,6 +11312,19 @@ export type Step = {
 moves: Array<Move>, };
 
 /**
+ * The image of the stick from which a host was installed.
+ */
+export type StickImage = { 
+/**
+ * Version of the agent that it installs.
+ */
+version: string, 
+/**
+ * File size, in bytes.
+ */
+size_bytes: number, };
+
+/**
  * An additional storage pool for instance disks, such as a second disk or a network share that several hosts
  * mount.
  */
@@ -11480,7 +11625,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "file_restore" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "instance_edit" | "interface_change" | "batch" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "file_restore" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "self_test" | "app_deployment" | "image_copy" | "storage_evacuation" | "instance_edit" | "interface_change" | "host_onboarding" | "batch" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -11521,7 +11666,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "copy_files" | "place_files" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "prepare_docker" | "copy_project" | "pull_images" | "start_containers" | "check_health" | "apply_edit" | "change" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "copy_files" | "place_files" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "clean_up" | "prepare_docker" | "copy_project" | "pull_images" | "start_containers" | "check_health" | "apply_edit" | "erase_disks" | "copy_system" | "configure_system" | "restart_host" | "join_pool" | "change" | "unknown";
 
 /**
  * The object of a task.
@@ -11924,6 +12069,103 @@ export type VmFormat = "proxmox" | "vma" | "libvirt" | "vmx" | "ovf" | "vhdx" | 
 export type VolumeObstacle = "encrypted" | "swap" | "no_file_system" | "mount_failed" | "unknown";
 
 /**
+ * What a waiting PC tells anyone who asks. Nothing in it is authenticated.
+ */
+export type WaitingHost = { 
+/**
+ * Stays the same through the installation. It is not the host's later ID.
+ */
+id: string, 
+/**
+ * The name on its screen.
+ */
+name: string, 
+/**
+ * The IP address at which it has answered.
+ */
+address: string, 
+/**
+ * Version of the agent that it installs.
+ */
+agent_version: string, 
+/**
+ * Revision of that agent's API.
+ */
+api_revision: ApiRevision, 
+/**
+ * How far it is.
+ */
+stage: WaitingStage, 
+/**
+ * Number of logical CPUs.
+ */
+cpus: number, 
+/**
+ * Its memory.
+ */
+memory_mib: Mib, 
+/**
+ * The size of each disk, without the stick.
+ */
+disks_mib: Array<Mib>, 
+/**
+ * What is wrong with it.
+ */
+problems: Array<WaitingProblem>, };
+
+/**
+ * What a waiting PC's screen shows, and what gives control of it.
+ */
+export type WaitingHostAccess = { 
+/**
+ * Its IP address.
+ */
+address: string, 
+/**
+ * Its four words.
+ */
+words: string, };
+
+/**
+ * What a waiting PC tells someone who knows its words.
+ */
+export type WaitingHostDetails = { 
+/**
+ * The part that it tells anyone.
+ */
+host: WaitingHost, 
+/**
+ * Its disks, without the stick.
+ */
+disks: Array<PhysicalDisk>, 
+/**
+ * Its wired NICs.
+ */
+nics: Array<HostLink>, 
+/**
+ * Fingerprint of the Ed25519 key with which the host will answer SSH.
+ */
+ssh_fingerprint: string, 
+/**
+ * The result of the last check of its hardware.
+ */
+report: HardwareReport | null, 
+/**
+ * Why the last installation has failed.
+ */
+failure: ApiError | null, };
+
+/**
+ * Something that is wrong with a waiting PC.
+ */
+export type WaitingProblem = "virtualization_off" | "no_nic" | "no_cable" | "no_address" | "no_disk" | "unknown";
+
+/**
+ * How far a waiting PC is.
+ */
+export type WaitingStage = "ready" | "checking" | "erasing" | "copying" | "configuring" | "restarting" | "installed" | "unknown";
+
+/**
  * Body of `POST /v1/pool/power/wake`.
  */
 export type WakeHosts = { 
@@ -12173,6 +12415,11 @@ export type Command = AppCommand
   | { name: "get_witness_container", args: { host: string } }
   | { name: "invite_witness_container", args: { host: string, request: InviteWitness } }
   | { name: "remove_witness_container", args: { host: string } }
+  | { name: "list_waiting_hosts", args: { host: string } }
+  | { name: "get_waiting_host", args: { host: string, address: string } }
+  | { name: "inspect_waiting_host", args: { host: string, request: WaitingHostAccess } }
+  | { name: "check_waiting_host", args: { host: string, request: WaitingHostAccess } }
+  | { name: "get_stick_image", args: { host: string } }
   | { name: "preview_host_replacement", args: { host: string, request: ReplaceHost } }
   | { name: "replace_host", args: { host: string, request: ReplaceHost } }
   | { name: "list_self_tests", args: { host: string } }
@@ -12284,6 +12531,11 @@ export type CommandResults = AppCommandResults & {
   get_witness_container: WitnessStatus | null,
   invite_witness_container: WitnessInvitation,
   remove_witness_container: null,
+  list_waiting_hosts: Array<WaitingHost>,
+  get_waiting_host: WaitingHost,
+  inspect_waiting_host: WaitingHostDetails,
+  check_waiting_host: null,
+  get_stick_image: StickImage | null,
   preview_host_replacement: ReplacementPreview,
   replace_host: Task,
   list_self_tests: Array<SelfTest>,
@@ -12396,6 +12648,9 @@ export const HARDWARE_BOUNDS = {
 
 /** Name of the CD image with the VirtIO drivers for Windows. */
 export const VIRTIO_WIN_IMAGE = "virtio-win";
+
+/** The smallest disk that the USB stick installs on, in MiB. */
+export const STICK_DISK_SIZE_MIN = 8192;
 
 /** The smallest guest that Windows 11 accepts, without a name or an installer. */
 export const WINDOWS_PRESET: InstanceSpec = {

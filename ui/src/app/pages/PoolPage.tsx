@@ -3,6 +3,7 @@ import type { PoolPanel } from '../../domain/route';
 import { AttentionCard } from '../../features/attention/AttentionCard';
 import { RightSizingCard } from '../../features/capacity/RightSizingCard';
 import { MapCard } from '../../features/map/MapCard';
+import { WaitingHosts } from '../../features/onboarding/WaitingHosts';
 import { PoolActions } from '../../features/overview/PoolActions';
 import { PoolSummary } from '../../features/overview/PoolSummary';
 import { PoolTiles } from '../../features/overview/PoolTiles';
@@ -49,7 +50,7 @@ export function PoolPage({ panel }: { panel: PoolPanel | undefined }) {
         {/* The list of VMs to import needs the height. */}
         {!isMapOnly && panel !== 'import' && <PoolTiles />}
         <div className={styles.columns}>
-          <MapCard dock={!isDockCollapsed && <TemplateDock />} />
+          <MapCard waiting={session.supports('host_agents') && <WaitingHosts />} dock={!isDockCollapsed && <TemplateDock />} />
           <DetailsPanel panel={panel} />
         </div>
       </Page>

@@ -9,7 +9,7 @@ import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
 import { attachDisk, reopenStorage } from '../../session/storages';
 import styles from './Disks.module.css';
-import { diskTitle } from './labels';
+import { diskTitle } from '../../components/diskLabels';
 
 interface DiskActionsProps {
   host: PoolHost;

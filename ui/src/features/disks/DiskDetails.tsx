@@ -6,7 +6,7 @@ import { isRebuilding } from '../../domain/physicalDisks';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Meter } from '../../primitives/Page';
 import { Fact, Facts, Notice, Stack } from '../../primitives/Panel';
-import { describeFindings, describeMirror, describeUsage, diskTitle } from './labels';
+import { describeFindings, describeMirror, describeUsage, diskTitle } from '../../components/diskLabels';
 
 const MS_PER_HOUR = 3_600_000;
 

@@ -14,7 +14,7 @@ import { useReloadAfterDialog } from '../../session/useReloadAfterDialog';
 import { DiskActions } from './DiskActions';
 import { DiskDetails } from './DiskDetails';
 import styles from './Disks.module.css';
-import { describeMirror, describeUsage, diskTitle, formatTransport, HEALTH_ORDER, HEALTH_TONES } from './labels';
+import { describeMirror, describeUsage, diskTitle, formatTransport, HEALTH_ORDER, HEALTH_TONES } from '../../components/diskLabels';
 
 /** No event tells of a disk that is plugged in, or of a rebuild's progress. */
 const POLL_INTERVAL_MS = 10_000;

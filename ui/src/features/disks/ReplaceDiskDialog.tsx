@@ -7,8 +7,8 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
-import { diskOption, diskTitle } from './labels';
-import { useErasure } from './useErasure';
+import { diskOption, diskTitle } from '../../components/diskLabels';
+import { useErasure } from '../../components/useErasure';
 
 interface ReplaceDiskDialogProps {
   hostId: string;

@@ -10,8 +10,8 @@ import { Checkbox, Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
-import { diskOption, diskTitle } from './labels';
-import { useErasure } from './useErasure';
+import { diskOption, diskTitle } from '../../components/diskLabels';
+import { useErasure } from '../../components/useErasure';
 
 interface DiskProps {
   disk: PhysicalDisk;

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { WitnessStatus } from '../../api/generated/contract';
+import { useAttempt } from '../../components/useAttempt';
 import { listNetworkHosts } from '../../domain/hostReplacement';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -9,7 +10,7 @@ import { Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { showCommandError } from '../../session/instances';
+import { downloadFile } from '../../session/download';
 import { useDialogSubmit } from '../../session/useDialogSubmit';
 import { useQuery } from '../../session/useQuery';
 import styles from './Ha.module.css';
@@ -25,7 +26,7 @@ export function WitnessDialog() {
   const { isBusy: isRemoving, close, submit } = useDialogSubmit();
   const [enteredAddress, setAddress] = useState<string>();
   const [compose, setCompose] = useState<string>();
-  const [isInviting, setInviting] = useState(false);
+  const { isBusy: isInviting, failure, run } = useAttempt();
 
   const address = (enteredAddress ?? witness?.address ?? '').trim();
   const isBusy = isInviting || isRemoving;
@@ -33,16 +34,9 @@ export function WitnessDialog() {
 
   const invite = async () => {
     if (host === undefined || obstacle !== undefined || isBusy) return;
-    setInviting(true);
-    try {
-      const invitation = await session.platform.call('invite_witness_container', { host, request: { address } });
-      setCompose(invitation.compose);
-      reload();
-    } catch (thrown) {
-      showCommandError(session.toasts, thrown);
-    } finally {
-      setInviting(false);
-    }
+    const invitation = await session.platform.call('invite_witness_container', { host, request: { address } });
+    setCompose(invitation.compose);
+    reload();
   };
 
   const texts = {
@@ -61,6 +55,11 @@ export function WitnessDialog() {
           <li>{i18n.t('witness.step.project')}</li>
         </ol>
         <CopyableCode label={i18n.t('witness.compose')} text={compose} copyLabels={[i18n.t('commands.copy'), i18n.t('commands.copied')]} />
+        <div>
+          <Button icon="file" onClick={() => downloadFile(session.toasts, 'compose.yaml', 'application/yaml', compose)}>
+            {i18n.t('witness.download')}
+          </Button>
+        </div>
       </FormDialog>
     );
   }
@@ -70,9 +69,9 @@ export function WitnessDialog() {
       {...texts}
       submit={{ label: i18n.t(witness ? 'witness.replace' : 'witness.add'), disabledReason: obstacle }}
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
-      note={witness?.state === 'voting' && <Notice tone="warn">{i18n.t('witness.loses_vote')}</Notice>}
+      note={failure ?? (witness?.state === 'voting' && <Notice tone="warn">{i18n.t('witness.loses_vote')}</Notice>)}
       onClose={close}
-      onSubmit={() => void invite()}
+      onSubmit={() => run(invite)}
     >
       {state}
       <Field label={i18n.t('witness.address')} hint={i18n.t('witness.address.hint')} value={address} onValue={setAddress} />

@@ -6,6 +6,7 @@ import type { AddHostRequest, HostSuggestion } from '../../api/generated/contrac
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Field } from '../../primitives/Field';
+import { useSession } from '../../session';
 import styles from './AddHostDialog.module.css';
 import { displayNameFromForm, EMPTY_FORM, isValidPort, parseHostList, requestFromForm, splitAddress, type AddressForm } from './addHostFlow';
 import { LoginFileFields, type LoginFiles } from './LoginFileFields';
@@ -30,6 +31,7 @@ interface AddressStepProps {
 
 export function AddressStep({ form, suggestions, queuedHosts, isAborted, isUpgrade, files, onFormChange, onHostList, onCancel, onSubmit }: AddressStepProps) {
   const i18n = useI18n();
+  const openDialog = useSession().view((state) => state.openDialog);
   const poolMembers = suggestions.filter(({ source }) => source === 'pool');
   const datalistId = useId();
   const [hasSubmitted, setHasSubmitted] = useState(false);
@@ -114,6 +116,14 @@ export function AddressStep({ form, suggestions, queuedHosts, isAborted, isUpgra
         <Field label={i18n.t('add_host.key')} hint={i18n.t('add_host.key.hint')} placeholder="~/.ssh/id_ed25519" value={form.key} onValue={setField('key')} />
       )}
       {queuedHosts.length > 0 && <p className={styles.quiet}>{i18n.t('add_host.later', { names: queuedHosts.join(', ') })}</p>}
+      {!isUpgrade && (
+        <div className={styles.members}>
+          <span>{i18n.t('onboard.open.line')}</span>
+          <Button icon="machine" onClick={() => openDialog({ kind: 'onboard_host' })}>
+            {i18n.t('onboard.open')}
+          </Button>
+        </div>
+      )}
       <div className={styles.end}>
         <Button kind="quiet" onClick={onCancel}>
           {i18n.t('dialog.cancel')}

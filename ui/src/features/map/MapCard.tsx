@@ -11,8 +11,8 @@ import styles from './PoolMap.module.css';
 import { SimulationToolbar } from './SimulationToolbar';
 import { usePreviewedPlan } from './usePlannedChanges';
 
-/** The map with its controls, and `dock` below it. */
-export function MapCard({ dock }: { dock: ReactNode }) {
+/** The map with its controls, and below it the PCs that wait to join and `dock`. */
+export function MapCard({ waiting, dock }: { waiting: ReactNode; dock: ReactNode }) {
   const session = useSession();
   const i18n = useI18n();
   const hasMultipleHosts = session.pool(({ pool }) => pool.order.length > 1);
@@ -38,6 +38,7 @@ export function MapCard({ dock }: { dock: ReactNode }) {
       {isSimulating && <SimulationToolbar />}
       <PoolMap />
       {/* Nothing can be started from a simulation or a preview, which need the space. */}
+      {!isSimulating && !isPreviewingPlan && waiting}
       {!isSimulating && !isPreviewingPlan && dock}
     </Card>
   );

@@ -51,6 +51,7 @@ export const ha = {
   'witness.step.image': 'In the container manager of the NAS, import the image millpond-witness for its processor, which comes with the release.',
   'witness.step.project': 'Create a project from this file within 24 hours. The file is shown only now, and its code works once.',
   'witness.compose': 'Compose file',
+  'witness.download': 'Save as a file',
   'witness.done': 'Done',
   'witness.with_hosts': '{{hosts}}; witness container',
   'witness.state.invited': 'Waiting for the container at {{address}} to join.',

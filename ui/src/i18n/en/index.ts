@@ -35,6 +35,7 @@ import { maintenance } from './maintenance';
 import { map } from './map';
 import { metrics } from './metrics';
 import { migration } from './migration';
+import { onboarding } from './onboarding';
 import { overview } from './overview';
 import { names } from './names';
 import { network } from './network';
@@ -115,6 +116,7 @@ export const en = {
   ...ha,
   ...protection,
   ...replacement,
+  ...onboarding,
   ...selfTest,
   ...apps,
   ...containers,

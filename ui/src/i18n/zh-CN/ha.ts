@@ -53,6 +53,7 @@ export const ha: InWords<typeof english> = {
   'witness.step.image': '在 NAS 的容器管理器中，导入与其处理器匹配的 millpond-witness 镜像（随发行版提供）。',
   'witness.step.project': '请在 24 小时内用此文件创建项目。此文件仅显示一次，其中的加入码只能使用一次。',
   'witness.compose': 'Compose 文件',
+  'witness.download': '保存为文件',
   'witness.done': '完成',
   'witness.with_hosts': '{{hosts}}；见证容器',
   'witness.state.invited': '正在等待 {{address}} 上的容器加入。',

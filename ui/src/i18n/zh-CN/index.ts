@@ -36,6 +36,7 @@ import { maintenance } from './maintenance';
 import { map } from './map';
 import { metrics } from './metrics';
 import { migration } from './migration';
+import { onboarding } from './onboarding';
 import { overview } from './overview';
 import { names } from './names';
 import { network } from './network';
@@ -113,6 +114,7 @@ export const zhCN: Catalogue = {
   ...ha,
   ...protection,
   ...replacement,
+  ...onboarding,
   ...selfTest,
   ...apps,
   ...containers,

@@ -20,11 +20,11 @@ export const SAMPLE_LINKS: readonly HostLink[] = [
   { name: 'br0', kind: 'bridge', port_of: null, has_carrier: true, addresses: [] },
 ];
 
-function createChangeTask(name: string): Task {
+export function createRunningTask(kind: Task['kind'], name: string): Task {
   const now = new Date().toISOString();
   return {
     id: '00000000-0000-7000-8000-0000000000b0',
-    kind: 'interface_change',
+    kind,
     target: { name, instance: null, destination: null },
     started_by: null,
     state: 'running',
@@ -53,7 +53,7 @@ export class ScriptedLanNetworks {
       case 'list_host_interfaces':
         return SAMPLE_LINKS;
       case 'change_host_interface':
-        return createChangeTask(args.request.name);
+        return createRunningTask('interface_change', args.request.name);
       case 'remove_lan_network':
         this.networks.delete(args.name);
         return null;

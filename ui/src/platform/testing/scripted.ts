@@ -68,6 +68,7 @@ import { ScriptedHostUpdates } from './hostUpdates';
 import { listPoolImages } from './poolImages';
 import { previewPoolRestore } from './poolRestore';
 import { isImageSourceCommand, ScriptedImageSources } from './imageSources';
+import { isOnboardingCommand, ScriptedOnboarding } from './onboarding';
 import { isLanNetworkCommand, ScriptedLanNetworks } from './lanNetworks';
 import { isImportCommand, ScriptedImports } from './imports';
 import { isLabCommand, ScriptedLabs } from './labs';
@@ -176,6 +177,7 @@ export class ScriptedPlatform implements Platform {
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
   private readonly imageSources = new ScriptedImageSources();
+  readonly onboarding = new ScriptedOnboarding();
   private readonly lanNetworks = new ScriptedLanNetworks();
   private readonly hostUpdates = new ScriptedHostUpdates();
   private readonly firewalls = new ScriptedFirewalls((error) => this.toError(error));
@@ -348,6 +350,7 @@ export class ScriptedPlatform implements Platform {
     if (isImageSourceCommand(command)) return this.imageSources.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
     if (isLabCommand(command)) return this.labs.handle(command);
+    if (isOnboardingCommand(command)) return this.onboarding.handle(command);
     if (isLanNetworkCommand(command)) return this.lanNetworks.handle(command);
     if (isPoolsCommand(command)) return this.pools?.handle(command);
     if (isRehearsalCommand(command)) return this.rehearsals.handle(command);

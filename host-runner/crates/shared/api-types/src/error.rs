@@ -127,6 +127,9 @@ pub enum ErrorCode {
     /// A change of a host's interface was refused or undone. Details: `name`, `why` (`invalid`, `in_use`, `unsupported`,
     /// `not_now` or `undone`), and with `in_use`, `instances` (names).
     InterfaceChangeFailed,
+    /// A waiting PC cannot be reached, installed or added. Details: `why` (`unreachable`, `malformed_words`, `wrong_words`,
+    /// `too_many_guesses`, `wrong_stage`, `installation` or `not_restarted`).
+    OnboardingFailed,
     /// A request to a Ceph cluster failed. Details, when attaching it: `why`, `remedy`.
     CephFailed,
     /// A network share cannot be mounted or unmounted. Details: `source`, `why`, `remedy`.
@@ -232,6 +235,7 @@ impl ErrorCode {
             | Self::LanNetworkInUse
             | Self::AddressTaken
             | Self::InterfaceChangeFailed
+            | Self::OnboardingFailed
             | Self::CephFailed
             | Self::MountFailed
             | Self::DiskMoveFailed

@@ -273,6 +273,14 @@ commands! { |app, context|
         -> AddHostOutcome, write().after_sign_in().at(&request.address)
         => hosts::add(app, request, Some(package)).await?;
 
+    /// Has `host` install a waiting PC, and add it to the pool.
+    HostOnboard { host: Uuid, request: api::OnboardHost } -> api::Task, write().after_sign_in().on(*host)
+        => app.call(host, async |agent| agent.onboard_host(context, &request).await).await?;
+
+    /// Saves a host's image of the USB stick in the user's home, and returns the file's path.
+    StickSave { host: Uuid } -> String, read().on_desktop().on(*host)
+        => hosts::stick::save(app, context, host).await?;
+
     /// Removes a host from this desktop's pool. Nothing changes on the host.
     HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().after_sign_in().on(*host)
         => remove_host(app, context, host).await?;

@@ -11,6 +11,7 @@ pub(crate) mod members;
 mod package_upload;
 pub(crate) mod port_tunnels;
 pub(crate) mod releases;
+pub(crate) mod stick;
 pub mod streams;
 pub(crate) mod upgrade;
 

@@ -75,8 +75,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::address::{
-    HOST_PREFIX_LEN6, HostSubnet, InstanceAddress, MESH_INTERFACE, POOL_PREFIX_LEN6, network_address6,
-    pool_network, shared_source_networks,
+    HOST_PREFIX_LEN6, HostSubnet, INTERFACE_PREFIX, InstanceAddress, MESH_INTERFACE, POOL_PREFIX_LEN6,
+    network_address6, pool_network, shared_source_networks,
 };
 pub use self::conflicts::NetworkStatus;
 pub use self::dnsmasq::DNS_PORT;

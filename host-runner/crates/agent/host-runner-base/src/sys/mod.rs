@@ -8,6 +8,7 @@ pub mod daemon;
 pub mod ethtool;
 pub mod fs;
 pub mod http_server;
+pub mod interface_hangs;
 pub mod io_counters;
 pub mod lockfile;
 pub mod log_buffer;

@@ -1,4 +1,4 @@
-//! Carries out the operations that clients hand over: batches, and edits that restart a guest.
+//! Carries out the operations that clients hand over: batches, edits that restart a guest, and the onboarding of PCs.
 //!
 //! ```text
 //! STATE/operations/KIND/ID.json    an operation that has not ended
@@ -9,6 +9,7 @@
 
 mod batches;
 mod edits;
+mod onboarding;
 mod records;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use uuid::Uuid;
 
 pub use self::batches::BatchRunner;
 pub use self::edits::EditRunner;
+pub use self::onboarding::{Onboarding, find_waiting_hosts};
 use crate::cluster::mesh::ClusterNetwork;
 use crate::state::tasks::TaskLog;
 use crate::sys::paths::AgentPaths;

@@ -2,7 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use super::{ConfirmArgs, JsonArgs, SshAddress, TargetArgs, WaitArgs};
+use super::{
+    ConfirmArgs, HostCheckArgs, HostOnboardArgs, HostStickArgs, HostWaitingArgs, JsonArgs, SshAddress,
+    TargetArgs, WaitArgs,
+};
 
 /// Subcommands of `host`.
 #[derive(Debug, Subcommand)]
@@ -21,6 +24,23 @@ pub enum HostCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
+    /// List the PCs that have booted from the USB stick, or show the disks and NICs of one
+    ///
+    /// The search uses multicast DNS on the LANs of the host that you are connected to. Choose another with --on.
+    Waiting(HostWaitingArgs),
+    /// Test the hardware of a waiting PC, without writing to its disks
+    ///
+    /// Boots a guest on KVM, has the NIC send through a bridge for 10 seconds, lets the watchdog that HA uses expire,
+    /// reads SMART, and enables Wake-on-LAN. The report has no serial numbers, names or addresses. The command fails if a
+    /// test does.
+    Check(HostCheckArgs),
+    /// Erase a disk of each waiting PC, install it, and add it to the pool
+    #[command(after_long_help = include_str!("topics/host_onboard.txt"))]
+    Onboard(HostOnboardArgs),
+    /// Download the image of the USB stick, from a host that was installed from one
+    ///
+    /// The image has the version with which that host was installed, and no secret.
+    Stick(HostStickArgs),
     /// Install this version of the agent on an x86-64 or ARM64 Linux host, over SSH
     ///
     /// The login must be root or may use sudo, which asks for its password if it needs one. On Debian and Ubuntu, QEMU

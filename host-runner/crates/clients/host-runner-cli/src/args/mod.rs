@@ -65,6 +65,7 @@ mod token;
 mod update;
 mod ups;
 mod user;
+mod waiting_host;
 mod web_console;
 
 use std::path::PathBuf;
@@ -164,6 +165,7 @@ pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, T
 pub use update::{UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusArgs, UpdateTrustArgs};
 pub use ups::{UpsCommand, UpsSetArgs, UpsStatusArgs};
 pub use user::{RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
+pub use waiting_host::{HostCheckArgs, HostOnboardArgs, HostStickArgs, HostWaitingArgs, WaitingPc};
 pub use web_console::{
     CertificateCommand, CertificateOwnerArgs, CertificateSetArgs, SetupArgs, WebConsoleCommand,
     WebConsoleEnableArgs, WebConsoleLdapArgs, WebConsoleProxyArgs,

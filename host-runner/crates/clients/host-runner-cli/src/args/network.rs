@@ -160,7 +160,7 @@ impl LanArgs {
     }
 }
 
-fn parse_address(text: &str) -> Result<(Ipv4Addr, u8), &'static str> {
+pub(super) fn parse_address(text: &str) -> Result<(Ipv4Addr, u8), &'static str> {
     let parts = text.split_once('/');
     let parsed = parts.and_then(|(address, prefix_len)| address.parse().ok().zip(prefix_len.parse().ok()));
     parsed.ok_or("expected an IPv4 address and the length of its prefix, such as 192.168.1.10/24")

@@ -172,6 +172,8 @@ pub enum AuditAction {
     LanNetworkRemove,
     /// Change a host's bonds, bridges or addresses.
     InterfaceChange,
+    /// Install a waiting PC, and add it to the pool.
+    HostOnboard,
     /// Erase physical disks for a storage pool.
     DiskErase,
     /// Start or end the evacuation of a storage pool.

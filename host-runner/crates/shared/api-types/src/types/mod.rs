@@ -78,6 +78,7 @@ mod ups;
 mod user;
 mod vm_export;
 mod vm_import;
+mod waiting_host;
 mod web_console;
 mod windows;
 mod witness;
@@ -324,6 +325,11 @@ pub use vm_import::{
     AfterImport, CHECKPOINT_REFUSAL, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource,
     ImportSourceKind, ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
     is_checkpoint_of,
+};
+pub use waiting_host::{
+    ConsoleInvitation, HardwareCheck, HardwareCheckKind, HardwareOutcome, HardwareReport, HostInstallation,
+    InstalledNetwork, OnboardHost, STICK_CHUNK_BYTES, STICK_DISK_SIZE_MIN, STICK_LOGIN, StickChunk,
+    StickImage, WaitingHost, WaitingHostAccess, WaitingHostDetails, WaitingProblem, WaitingStage,
 };
 pub use web_console::{
     LdapSettings, OidcSettings, RefusedIdentity, SESSION_TOKEN_PREFIX, SessionOrigin, SignInMethod,

@@ -77,6 +77,8 @@ pub enum TaskKind {
     InstanceEdit,
     /// Create or remove a bond or bridge of the host, or set an interface's address.
     InterfaceChange,
+    /// Install a waiting PC, and add it to the pool.
+    HostOnboarding,
     /// Carry out a batch of changes.
     Batch,
     /// A value added in a newer version.
@@ -189,6 +191,16 @@ pub enum TaskStepKind {
     CheckHealth,
     /// Change the spec of a stopped instance, and start it.
     ApplyEdit,
+    /// Partition and format the disks of a waiting PC.
+    EraseDisks,
+    /// Copy the system to them.
+    CopySystem,
+    /// Set up the new host's login, network and boot loader.
+    ConfigureSystem,
+    /// Wait for it to boot from its disk.
+    RestartHost,
+    /// Add it to the pool.
+    JoinPool,
     /// Make one change of a batch.
     Change,
     /// A value added in a newer version.

@@ -21,6 +21,7 @@ mod http;
 mod quota_charges;
 mod retry;
 mod sse;
+mod stick;
 mod streams;
 mod vm_export;
 mod vm_import;

@@ -1317,6 +1317,60 @@ macro_rules! tables { ($expand:ident) => {
             responses: 204 "The pool has no witness container", 409 "The quorum depends on it";
         }
 
+        /// Searches this host's LANs for PCs that have booted from the USB stick, which takes about two seconds.
+        LIST_WAITING_HOSTS: GET "/v1/waiting-hosts" () -> [WaitingHost] {
+            client: waiting_hosts "search for waiting PCs" desktop;
+            responses: 200;
+        }
+
+        /// Returns the waiting PC at an address, which can be on another LAN.
+        GET_WAITING_HOST: GET "/v1/waiting-hosts/{address}" (address: &str = "The IP address on its screen") -> WaitingHost {
+            client: waiting_host "look for a waiting PC" desktop;
+            with: timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 200, 409 "No waiting PC answers there";
+        }
+
+        /// Returns a waiting PC's disks and NICs, and the report of its last check. Changes nothing.
+        INSPECT_WAITING_HOST: POST "/v1/onboarding/details" () body(&WaitingHostAccess) -> WaitingHostDetails {
+            client: inspect_waiting_host "inspect a waiting PC" desktop;
+            with: timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 200, 409 "The PC does not answer, or the words are wrong";
+        }
+
+        /// Starts the check of a waiting PC's hardware, which writes to none of its disks.
+        ///
+        /// The PC first sends to this host at full speed for 10 seconds. Its details have the report once its stage is
+        /// `ready` again.
+        CHECK_WAITING_HOST: POST "/v1/onboarding/check" () body(&WaitingHostAccess) -> () {
+            client: check_waiting_host "check a waiting PC" desktop;
+            with: timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 204, 409 "The PC does not answer or is busy, or the words are wrong";
+        }
+
+        /// Erases the chosen disks of a waiting PC, installs it, and adds it to the pool.
+        ///
+        /// Every refusal comes before a disk is changed. The PC goes on by itself, and keeps its words until it has joined.
+        /// After an interrupted task, repeat the request without `installation`.
+        ONBOARD_HOST: POST "/v1/onboarding" () body(&OnboardHost) -> Task {
+            client: onboard_host "install a waiting PC";
+            with: audit(AuditAction::HostOnboard), timeout(EXTERNAL_CALL_TIMEOUT);
+            responses: 202, 409 "The words are wrong, a disk has data that is not confirmed, or the name or address is taken",
+                422 "A setting is invalid";
+        }
+
+        /// Describes the image of the USB stick, if this host was installed from one.
+        GET_STICK_IMAGE: GET "/v1/stick" () -> (Option<StickImage>) {
+            client: stick_image "look for the stick's image" desktop;
+            responses: 200;
+        }
+
+        /// Returns up to 4 MiB of the stick's image.
+        READ_STICK_CHUNK: GET "/v1/stick/content" () -> () {
+            with: parameters::<StickChunk>(), media_type("application/octet-stream"), timeout(TRANSFER_TIMEOUT),
+                response_bytes_max(STICK_CHUNK_BYTES);
+            responses: 200 "The bytes; none at the end of the file", 404 "The host has no such image";
+        }
+
         /// Returns what it would do if this host replaced another, and what prevents it. Changes nothing.
         PREVIEW_HOST_REPLACEMENT: POST "/v1/host-replacement/preview" () body(ReplaceHost) -> ReplacementPreview {
             client: preview_host_replacement "preview a host replacement" desktop;

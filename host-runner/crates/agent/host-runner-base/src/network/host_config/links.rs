@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::{ChangeError, Edit, Master, MasterKind};
 use crate::network::address::INTERFACE_PREFIX;
 use crate::network::{NetworkError, command, is_container_interface, is_wireless};
-use crate::state::validation::is_interface_name;
+use crate::state::validation::{is_interface_name, is_unicast};
 
 const DEFAULT_MTU: u32 = 1_500;
 const BOND_PORTS_MAX: usize = 8;
@@ -323,9 +323,8 @@ fn parse_host_address(text: &str) -> Option<(Ipv4Addr, u8)> {
     let address: Ipv4Addr = address.parse().ok()?;
     let length: u8 = length.parse().ok()?;
 
-    let is_unicast = (1..224).contains(&address.octets()[0]) && !address.is_loopback();
     let host_part = address.to_bits() & host_mask(length);
     // Both addresses of a /31 are usable. Source: RFC 3021.
     let is_host = length == 31 || (host_part != 0 && host_part != host_mask(length));
-    (is_unicast && is_host && (8..=31).contains(&length)).then_some((address, length))
+    (is_unicast(address) && is_host && (8..=31).contains(&length)).then_some((address, length))
 }

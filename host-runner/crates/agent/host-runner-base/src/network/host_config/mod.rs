@@ -221,7 +221,7 @@ impl Plan {
 }
 
 /// Returns the kernel's name of a mode, which all managers use.
-fn mode_name(mode: BondMode) -> &'static str {
+pub fn mode_name(mode: BondMode) -> &'static str {
     match mode {
         BondMode::ActiveBackup => "active-backup",
         BondMode::Lacp => "802.3ad",

@@ -26,10 +26,15 @@ pub fn is_interface_name(name: &str) -> bool {
         && name.bytes().all(is_plain)
 }
 
+/// Checks a VLAN ID, if there is one.
+pub fn check_vlan(field: &'static str, vlan: Option<u16>) -> Result<(), ValidationError> {
+    check_optional_range(field, vlan.map(u32::from), VLAN_BOUNDS)
+}
+
 /// Checks the name and the settings of one of the pool's networks.
 pub fn check_lan_network(name: &str, settings: &LanNetworkSettings) -> Result<(), ValidationError> {
     check_network_name("name", name)?;
-    check_optional_range("vlan", settings.vlan.map(u32::from), VLAN_BOUNDS)?;
+    check_vlan("vlan", settings.vlan)?;
 
     let mut interfaces = settings.interface.iter().chain(settings.hosts.values());
     match interfaces.find(|interface| !is_interface_name(interface)) {
@@ -83,7 +88,7 @@ pub(super) fn check(spec: &InstanceSpec) -> Result<(), ValidationError> {
 }
 
 fn check_attachment(lan: &LanNetwork) -> Result<(), ValidationError> {
-    check_optional_range("networks.lan.vlan", lan.vlan.map(u32::from), VLAN_BOUNDS)?;
+    check_vlan("networks.lan.vlan", lan.vlan)?;
 
     if let Some(name) = &lan.network {
         check_network_name("networks.lan.network", name)?;
@@ -97,7 +102,8 @@ fn check_attachment(lan: &LanNetwork) -> Result<(), ValidationError> {
     lan.fixed_address.as_ref().map_or(Ok(()), check_fixed_address)
 }
 
-fn check_fixed_address(fixed: &FixedAddress) -> Result<(), ValidationError> {
+/// Checks a fixed address, its gateway and its DNS servers.
+pub fn check_fixed_address(fixed: &FixedAddress) -> Result<(), ValidationError> {
     const DNS_FIELD: &str = "networks.lan.fixed_address.dns";
     check_range(
         "networks.lan.fixed_address.prefix_len",
@@ -136,7 +142,7 @@ fn check_fixed_address(fixed: &FixedAddress) -> Result<(), ValidationError> {
 }
 
 /// Returns whether a device on a LAN can be given this address. Source: RFC 6890.
-fn is_unicast(address: Ipv4Addr) -> bool {
+pub fn is_unicast(address: Ipv4Addr) -> bool {
     let [first, ..] = address.octets();
     (1..224).contains(&first) && !address.is_loopback() && !address.is_link_local()
 }

@@ -20,7 +20,9 @@ use api::{
 };
 
 pub use self::firewall::check_firewall;
-pub use self::lan_networks::{check_lan_network, is_interface_name};
+pub use self::lan_networks::{
+    check_fixed_address, check_lan_network, check_vlan, is_interface_name, is_unicast,
+};
 
 use self::hardware::HardwareViolation;
 use crate::state::port_forwards::Transport;
@@ -155,6 +157,30 @@ pub fn is_valid_name(given: &str) -> bool {
 /// Checks that `given` is a valid instance name.
 pub fn check_name(given: &str) -> Result<(), ValidationError> {
     check_label("name", given)
+}
+
+/// Checks the lines of an `authorized_keys` file.
+pub fn check_ssh_keys(field: &'static str, keys: &[String]) -> Result<(), ValidationError> {
+    check_count(field, keys, SSH_KEY_COUNT_BOUNDS)?;
+
+    for key in keys {
+        let words = || key.split([' ', '\t']).filter(|word| !word.is_empty());
+        let is_key = |(kind, body): (&str, &str)| {
+            ["ssh-", "ecdsa-", "sk-"]
+                .iter()
+                .any(|start| kind.starts_with(start))
+                && body.starts_with("AAAA")
+        };
+        let is_valid = key.len() <= SSH_KEY_BYTES_MAX
+            && !key.contains(|character: char| character.is_control() && character != '\t')
+            && words().zip(words().skip(1)).any(is_key);
+        let rule = "must be a public key, one line as in authorized_keys, such as `ssh-ed25519 AAAA… ada`";
+        if !is_valid {
+            let given = key.clone();
+            return Err(ValidationError::InvalidName { field, given, rule });
+        }
+    }
+    Ok(())
 }
 
 /// Checks that `given`, the value of `field`, has the syntax of an instance name.
@@ -504,21 +530,7 @@ fn check_first_boot(settings: &CloudInitSettings) -> Result<(), ValidationError>
         user,
         "must not be root, which this user may become",
     )?;
-    check_count("first_boot.ssh_keys", &settings.ssh_keys, SSH_KEY_COUNT_BOUNDS)?;
-    for key in &settings.ssh_keys {
-        let words = || key.split([' ', '\t']).filter(|word| !word.is_empty());
-        let is_key = |(kind, body): (&str, &str)| {
-            ["ssh-", "ecdsa-", "sk-"]
-                .iter()
-                .any(|start| kind.starts_with(start))
-                && body.starts_with("AAAA")
-        };
-        let is_valid = key.len() <= SSH_KEY_BYTES_MAX
-            && !key.contains(|character: char| character.is_control() && character != '\t')
-            && words().zip(words().skip(1)).any(is_key);
-        let rule = "must be a public key, one line as in authorized_keys, such as `ssh-ed25519 AAAA… ada`";
-        require(is_valid, "first_boot.ssh_keys", key, rule)?;
-    }
+    check_ssh_keys("first_boot.ssh_keys", &settings.ssh_keys)?;
     settings
         .user_data
         .as_deref()

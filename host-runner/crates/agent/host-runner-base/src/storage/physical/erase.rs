@@ -1,4 +1,4 @@
-//! Decides whether a disk may be erased, and gives it one new partition.
+//! Decides whether a disk may be erased, and gives it new partitions.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -73,9 +73,19 @@ impl ErasableDisk {
         })
     }
 
+    pub fn path(&self) -> PathBuf {
+        self.device.path()
+    }
+
     /// Erases all signatures, creates one partition of the given sfdisk `kind`, and returns its path. Other systems
     /// take a disk without a partition table for empty.
     pub fn partition(&self, kind: &str, size: Mib) -> Result<PathBuf, DiskError> {
+        self.repartition(&format!("start=1MiB, size={}MiB, type={kind}\n", size.0))?;
+        self.wait_for_partition(1)
+    }
+
+    /// Erases all signatures, and writes a GPT with these lines of sfdisk's input.
+    pub fn repartition(&self, partitions: &str) -> Result<(), DiskError> {
         // udev assembles a former mirror at boot, although nothing uses it.
         let tree = self.device.tree();
         for array in tree.iter().filter(|device| device.kname.starts_with("md")) {
@@ -90,7 +100,7 @@ impl ErasableDisk {
             program::run("wipefs", &["--all".into(), device.path()])?;
         }
 
-        let table = format!("label: gpt\nstart=1MiB, size={}MiB, type={kind}\n", size.0);
+        let table = format!("label: gpt\n{partitions}");
         let arguments = [
             "--quiet".into(),
             "--wipe=always".into(),
@@ -101,15 +111,19 @@ impl ErasableDisk {
 
         // udev rereads the table, which removes the partition for a moment.
         let _without_udev = program::run("udevadm", &["settle", "--timeout=30"]);
-        self.wait_for_partition()
+        Ok(())
     }
 
-    fn wait_for_partition(&self) -> Result<PathBuf, DiskError> {
+    /// Returns the path of a new partition, counted from 1.
+    pub fn wait_for_partition(&self, number: u32) -> Result<PathBuf, DiskError> {
         let started = Instant::now();
         while started.elapsed() < PARTITION_TIMEOUT {
             let entries = fs::read_dir(Path::new("/sys/block").join(&self.device.kname));
             let mut partitions = entries.into_iter().flatten().flatten();
-            let partition = partitions.find(|entry| entry.path().join("partition").exists());
+            let partition = partitions.find(|entry| {
+                let its_number = fs::read_to_string(entry.path().join("partition"));
+                its_number.is_ok_and(|text| text.trim().parse() == Ok(number))
+            });
 
             let path = partition.map(|partition| Path::new("/dev").join(partition.file_name()));
             if let Some(path) = path.filter(|path| path.exists()) {

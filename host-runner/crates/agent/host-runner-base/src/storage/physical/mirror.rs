@@ -18,11 +18,15 @@ const SLACK_MAX: Mib = Mib(256);
 /// How long after boot a mirror waits for its second half. Starting without it costs a rebuild.
 const SLOW_DISK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns how much of each disk a mirror may use, if the smaller one has this size.
+pub fn mirrored_size(smaller: Mib) -> Mib {
+    let slack = SLACK_MAX.min(Mib(smaller.0 / SLACK_DIVISOR));
+    smaller.saturating_sub(TABLE_SIZE).saturating_sub(slack)
+}
+
 /// Erases two disks, mirrors them, and returns the mirror's device.
 pub(super) fn create(array: Uuid, [first, second]: [ErasableDisk; 2]) -> Result<PathBuf, DiskError> {
-    let smaller = first.size.min(second.size);
-    let slack = SLACK_MAX.min(Mib(smaller.0 / SLACK_DIVISOR));
-    let size = smaller.saturating_sub(TABLE_SIZE).saturating_sub(slack);
+    let size = mirrored_size(first.size.min(second.size));
 
     let halves = [first.partition("R", size)?, second.partition("R", size)?];
 

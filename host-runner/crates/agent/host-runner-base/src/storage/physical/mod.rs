@@ -8,12 +8,13 @@ mod error;
 mod inventory;
 mod md_array;
 mod mirror;
-mod program;
+pub mod program;
 mod smart;
 mod volume;
 
+pub use self::erase::ErasableDisk;
 pub use self::error::DiskError;
 pub use self::inventory::{DiskInventory, DiskVolume, HostStorages};
-pub use self::mirror::replace_half;
+pub use self::mirror::{mirrored_size, replace_half};
 pub use self::program::install_programs;
 pub use self::smart::{HealthReadings, state_of};

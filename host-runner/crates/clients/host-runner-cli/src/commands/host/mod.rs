@@ -5,9 +5,11 @@ mod drain;
 mod install;
 mod logs;
 mod membership;
+mod onboard;
 mod power;
 mod replace;
 mod status;
+mod waiting;
 
 use std::process::ExitCode;
 
@@ -30,6 +32,10 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
         HostCommand::Show { host, output } => {
             status::show(&connect_or_default(common, &host).await?, output).await?;
         }
+        HostCommand::Waiting(args) => Box::pin(waiting::list(common, args)).await?,
+        HostCommand::Check(args) => Box::pin(waiting::check(common, args)).await?,
+        HostCommand::Onboard(args) => Box::pin(onboard::run(common, args)).await?,
+        HostCommand::Stick(args) => Box::pin(waiting::save_stick(common, args)).await?,
         HostCommand::Install(args) => Box::pin(install::run(&args)).await?,
         HostCommand::Add(args) => Box::pin(membership::add(common, args)).await?,
         HostCommand::Remove { host, force, confirm } => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::Problem;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::sys::ethtool::wired_interfaces;
+use super::ethtool::wired_interfaces;
 
 /// How long a hang is reported. The driver usually resets the interface within seconds, until the next one.
 const REPORT_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
@@ -26,7 +26,7 @@ const HANG_MESSAGES: [&str; 3] = [
 
 /// Follows the kernel's log.
 #[derive(Debug)]
-pub(super) struct InterfaceHangs {
+pub struct InterfaceHangs {
     /// Absent if this agent may not read the log.
     log: Option<File>,
     /// The time since boot of each interface's last hang.
@@ -34,7 +34,7 @@ pub(super) struct InterfaceHangs {
 }
 
 impl InterfaceHangs {
-    pub(super) fn open() -> Self {
+    pub fn open() -> Self {
         let log = OpenOptions::new()
             .read(true)
             .custom_flags(libc::O_NONBLOCK)
@@ -46,7 +46,7 @@ impl InterfaceHangs {
     }
 
     /// Reads the new records, and returns the interfaces that have hung recently.
-    pub(super) fn problems(&mut self) -> Vec<Problem> {
+    pub fn problems(&mut self) -> Vec<Problem> {
         self.read_records();
         if self.last_hangs.is_empty() {
             return Vec::new();

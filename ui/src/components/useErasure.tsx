@@ -1,12 +1,12 @@
 import { Fragment, useState, type ReactNode } from 'react';
 
-import type { DiskToErase, PhysicalDisk } from '../../api/generated/contract';
-import { confirmsErasure } from '../../domain/physicalDisks';
-import { useI18n } from '../../i18n/useI18n';
-import { CommandRefused } from '../../platform';
-import { Field } from '../../primitives/Field';
-import { Notice } from '../../primitives/Panel';
-import { describeFindings, diskTitle } from './labels';
+import type { DiskToErase, PhysicalDisk } from '../api/generated/contract';
+import { confirmsErasure } from '../domain/physicalDisks';
+import { useI18n } from '../i18n/useI18n';
+import { CommandRefused } from '../platform';
+import { Field } from '../primitives/Field';
+import { Notice } from '../primitives/Panel';
+import { describeFindings, diskTitle } from './diskLabels';
 
 interface Erasure {
   /** The warnings, and a field for each disk that has data. */

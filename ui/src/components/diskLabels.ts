@@ -1,10 +1,10 @@
 // How physical disks are named and coloured.
 
-import type { MirrorMember, PhysicalDisk, PhysicalDiskState } from '../../api/generated/contract';
-import { describeFinding } from '../../domain/physicalDisks';
-import { formatStorages } from '../../domain/storageChoice';
-import type { I18n } from '../../i18n/useI18n';
-import type { Tone } from '../../primitives/Page';
+import type { MirrorMember, PhysicalDisk, PhysicalDiskState } from '../api/generated/contract';
+import { describeFinding } from '../domain/physicalDisks';
+import { formatStorages } from '../domain/storageChoice';
+import type { I18n } from '../i18n/useI18n';
+import type { Tone } from '../primitives/Page';
 
 /** From most to least urgent. */
 export const HEALTH_ORDER: readonly PhysicalDiskState[] = ['failing', 'warning', 'unknown', 'healthy'];
