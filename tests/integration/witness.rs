@@ -1,5 +1,33 @@
 //! Two hosts and the witness container: the loss of any one of them keeps the quorum.
 
+use api::{ErrorCode, InviteWitness};
+
+use crate::agent_host::AgentHost;
+use crate::cluster_setup::connect_pool;
+
+/// Its agent could be one that drops the witness from the cluster configuration.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_witness_is_refused_while_a_host_is_off() {
+    let hosts = [AgentHost::new(), AgentHost::new()];
+    let _switch = connect_pool(&hosts).await;
+    let [atlas, borea] = &hosts;
+    borea.netns.cut_power().expect("host powers off");
+
+    let request = InviteWitness {
+        address: "198.19.7.3".to_owned(),
+    };
+    let refusal = atlas
+        .client
+        .invite_witness_container(&atlas.context, request)
+        .await;
+    let refusal = refusal.expect_err("the witness is refused").to_api();
+    assert_eq!(refusal.code, ErrorCode::Unreachable);
+    assert!(
+        refusal.message.contains("machine-2 does not respond"),
+        "{refusal}"
+    );
+}
+
 mod long {
     use api::{ErrorCode, HaState, Problem, WitnessState};
     use support::wait_until_async;

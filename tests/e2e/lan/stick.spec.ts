@@ -31,7 +31,7 @@ test('three PCs become a pool with HA', async ({ page }) => {
   const press = (name: string) => page.getByRole('button', { name, exact: true }).click(SLOW);
   const enterLogin = async () => {
     await page.getByLabel(/^Password of the Linux login/).fill(PASSWORD, SLOW);
-    await page.getByText('SSH keys', { exact: true }).click();
+    await page.getByText(/^SSH keys/).click();
     await page.getByLabel('Public keys, one per line').fill(variable('PUBLIC_KEY'));
   };
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use api::{ChangedDefault, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, Problem, RunState};
+use pool_ops::membership::{AdmissionError, HostAdmission};
 use support::{TestHost, wait_until_async};
 use uuid::Uuid;
 
@@ -189,6 +190,29 @@ async fn service_with_newer_settings_is_refused_while_the_pool_has_the_release()
     );
     let services = current.client.services(&current.context).await;
     assert_eq!(services.expect("services are listed"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_cannot_join_a_pool_that_has_a_witness_container() {
+    let hosts = [None, None].map(start_host);
+    let _switch = connect_pool(&hosts).await;
+    let ([current, _], released) = (&hosts, start_host(Some(released_agent())));
+    crate::witness_container::invite(current).await;
+
+    let admission = HostAdmission {
+        member: &current.client,
+        joiner: &released.client,
+        context: &current.context,
+    };
+    let pool = current
+        .client
+        .pool(&current.context)
+        .await
+        .expect("the pool is read");
+    let Err(AdmissionError::Joiner(refusal)) = admission.enter(&api::EnterPool::new(pool)).await else {
+        panic!("the release was not refused");
+    };
+    assert_eq!(refusal.to_api().details["why"], "witness_container".into());
 }
 
 #[tokio::test(flavor = "multi_thread")]

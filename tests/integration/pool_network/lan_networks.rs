@@ -188,6 +188,23 @@ async fn only_one_of_two_simultaneous_requests_gets_an_address() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn fixed_address_of_a_stopped_instance_cannot_become_the_virtual_ip() {
+    let (atlas, borea, _lan) = start_two_hosts().await;
+    assert_eq!(create_stopped(&borea, "db", ADDRESS).await, Ok(()));
+
+    let request = api::SetPoolAutomation {
+        address: Some(ADDRESS.to_owned()),
+        ..Default::default()
+    };
+    let refusal = atlas.client.set_pool_automation(&atlas.context, &request).await;
+    let refusal = refusal.expect_err("the address is taken").to_api();
+    assert_eq!(
+        (refusal.code, &refusal.details["name"]),
+        (ErrorCode::AddressTaken, &"db".into())
+    );
+}
+
 mod long {
     use super::*;
     use crate::migration::migrate;

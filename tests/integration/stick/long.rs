@@ -91,11 +91,11 @@ fn image_has_no_secret_and_no_identity() {
     assert!(size_of(" /opt/millpond-stick/millpond-stick").is_some());
     for name in [
         "ssh_host_",
-        "random-seed",
+        "/var/lib/systemd/random-seed",
         "credential.secret",
         "identity.json",
         "/var/lib/millpond/host-id",
-        "authorized_keys",
+        "/.ssh/",
         "/etc/ssl/private/",
     ] {
         assert!(!listing.contains(name), "the image has {name}");

@@ -1,12 +1,13 @@
 // Adding a PC that has booted from the USB stick.
 
 import { act, fireEvent, screen, waitFor } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import type { WaitingHostDetails } from '../api/generated/contract';
 // Preload the on-demand component, so that queries do not time out on a busy computer.
 import '../features/onboarding/OnboardDialog';
 import { initI18n } from '../i18n';
+import { createRunningTask } from '../platform/testing/lanNetworks';
 import { SAMPLE_PC, SAMPLE_WORDS } from '../platform/testing/onboarding';
 import { openScene } from '../testing/openScene';
 
@@ -32,7 +33,7 @@ afterEach(() => app.session.dispose());
 it('shows a waiting PC beside the map, with its size', async () => {
   app.platform.onboarding.pc = SAMPLE_PC;
 
-  fireEvent.click(await screen.findByRole('button', { name: /pc-3f9a.*4 cores · 16.GiB of memory/ }, { timeout: 15_000 }));
+  fireEvent.click(await screen.findByRole('button', { name: /pc-3f9a.*4 cores · 16.GiB memory/ }, { timeout: 15_000 }));
   expect(await screen.findByLabelText('Four words')).toBeVisible();
 });
 
@@ -71,4 +72,23 @@ it('adds a PC that is already installed without an installation', async () => {
   submit();
 
   await waitFor(() => expect(sent()).toEqual([{ access: { address: '192.168.1.50', words: SAMPLE_WORDS } }]));
+});
+
+it('connects the app to the new host with the fingerprint that the words have authenticated, even if the dialog is closed', async () => {
+  const call = app.platform.call.bind(app.platform);
+  const member = { host: 'admin@192.168.1.77', name: 'pc-3f9a', source: 'pool' };
+  vi.spyOn(app.platform, 'call').mockImplementation((name, args) => (name === 'host_suggest' ? Promise.resolve([member]) : call(name, args)));
+
+  await pair(SAMPLE_PC);
+  await screen.findByLabelText('Install on');
+  submit();
+  fireEvent.click(await screen.findByRole('button', { name: 'Done' }));
+
+  const task = { ...createRunningTask('host_onboarding', 'pc-3f9a'), state: 'succeeded' as const };
+  act(() => app.session.tasks.handleEvent({ machine: app.session.pool.getState().pool.order[0] ?? '', task }));
+
+  const added = () => app.platform.commands.flatMap(({ name, args }) => (name === 'host_add' ? [args.request] : []));
+  await waitFor(() =>
+    expect(added()).toMatchObject([{ address: { host: '192.168.1.77', user: 'admin' }, answers: { accepted_fingerprints: ['SHA256:3f9a'] } }]),
+  );
 });

@@ -6,9 +6,10 @@ import { AddressFields } from '../../components/LanFields';
 import { useErasure } from '../../components/useErasure';
 import { isLargeEnough, proposeInstallation, STICK_LOGIN, toInstallation, validateInstallation, type InstallationInput } from '../../domain/waitingHosts';
 import type { Message } from '../../domain/message';
+import { parsePublicKeys } from '../../domain/sshKeys';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Checkbox, Field, Select, TextArea } from '../../primitives/Field';
-import { Disclosure, Stack } from '../../primitives/Panel';
+import { Disclosure } from '../../primitives/Panel';
 import styles from './Onboarding.module.css';
 
 const BOND_MODES: readonly BondMode[] = ['active_backup', 'lacp'];
@@ -75,14 +76,17 @@ export function useInstallationForm(details: WaitingHostDetails, sshKeys: readon
         onValue={(password) => change({ password })}
         problem={input.password === '' ? undefined : format(problems.password)}
       />
-      <Disclosure title={i18n.t('onboard.keys')}>
-        <TextArea
-          label={i18n.t('onboard.keys.field')} hint={i18n.t('onboard.keys.hint', { login: STICK_LOGIN })}
-          rows={3}
-          value={input.sshKeys}
-          onValue={(keys) => change({ sshKeys: keys })}
-          problem={format(problems.sshKeys)}
-        />
+      <Disclosure title={i18n.t('onboard.keys', { number: parsePublicKeys(input.sshKeys).length })}>
+        <div className={styles.disclosed}>
+          <TextArea
+            label={i18n.t('onboard.keys.field')}
+            hint={i18n.t('onboard.keys.hint', { login: STICK_LOGIN })}
+            rows={3}
+            value={input.sshKeys}
+            onValue={(keys) => change({ sshKeys: keys })}
+            problem={format(problems.sshKeys)}
+          />
+        </div>
       </Disclosure>
       <Disclosure title={i18n.t('onboard.network')}>
         <NetworkFields nics={details.nics} input={input} onChange={change} />
@@ -117,7 +121,7 @@ function NetworkFields({ nics, input, onChange }: NetworkFieldsProps) {
   const toggle = (name: string, isChecked: boolean) => onChange({ nics: isChecked ? [...input.nics, name] : input.nics.filter((other) => other !== name) });
 
   return (
-    <Stack>
+    <div className={styles.disclosed}>
       {nics.length > 1 && <p className={styles.quiet}>{i18n.t('onboard.nics')}</p>}
       {nics.length > 1 &&
         nics.map(({ name, has_carrier: hasCarrier, addresses }) => (
@@ -138,6 +142,6 @@ function NetworkFields({ nics, input, onChange }: NetworkFieldsProps) {
         />
       )}
       <AddressFields input={input} onChange={onChange} vlanHint={i18n.t('onboard.vlan.hint')} addressHint={i18n.t('onboard.address.hint')} />
-    </Stack>
+    </div>
   );
 }

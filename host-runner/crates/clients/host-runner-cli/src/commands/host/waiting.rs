@@ -57,7 +57,10 @@ pub(super) async fn inspect(agent: &AgentClient, pcs: &[WaitingPc]) -> Result<Ve
 /// Names the PC in a refusal, since a command can have several.
 pub(super) fn about(pc: &str, err: &api::client::ClientError) -> RequestError {
     let error = err.to_api();
-    refusal(error.code, format!("{pc}: {}", error.message))
+    let has_data = error.details.get("why") == Some(&"disk_has_data".into());
+
+    let hint = if has_data { ", by giving it as --erase" } else { "" };
+    refusal(error.code, format!("{pc}: {}{hint}", error.message))
 }
 
 async fn search(agent: &AgentClient) -> Result<Vec<WaitingHost>, RequestError> {
