@@ -23,9 +23,9 @@ async function setup() {
 }
 
 /** Three hosts. On atlas, `web` is replicated to borea and `files` is not; `wiki` runs on borea. */
-function threeHosts(hasHa: boolean) {
+function threeHosts(hasHa: boolean, status: Partial<HaStatus> = {}) {
   const agents = [900_002, 900_003, 900_004].map((number) => fixtureId(number));
-  const failover: HaStatus = { state: 'ready', machines: agents };
+  const failover: HaStatus = { state: 'ready', machines: agents, ...status };
   const clusterPeers = [{ machine: fixtureId(900_002), name: 'atlas', state: 'up' as const }];
   const replica = (host: number, minutes: number) => ({
     machine: fixtureId(900_000 + host),
@@ -88,6 +88,13 @@ describe('the High availability page', () => {
     await waitFor(() => expect(web).toHaveTextContent('Not in effect'));
     expect(screen.getByText('of 2 eligible instances').parentElement).toHaveTextContent(/^0 of/);
     expect(screen.getByText('Failover capacity').parentElement).toHaveTextContent('NoneToo few voters would remain');
+  });
+
+  it('reports neither a quorum nor a fault while the cluster store starts', async () => {
+    await openHaPage('two', { pool: threeHosts(true, { state: 'preparing', trouble: 'connection refused' }) });
+    expect(await screen.findByText('Not ready yet: connection refused')).toBeVisible();
+    expect(screen.getByText('Quorum').parentElement).toHaveTextContent('Setting up');
+    expect(screen.queryByText('3 of 3 voters')).toBeNull();
   });
 
   it('explains that HA needs three hosts', async () => {

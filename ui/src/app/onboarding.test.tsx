@@ -58,12 +58,12 @@ it('preselects no disk with data, and erases one only after its name is typed', 
   expect(screen.getByText(/Has data: gpt, ntfs/)).toBeVisible();
 
   enter('Install on', 'S-sda');
-  await act(async () => submit());
+  await act(() => Promise.resolve(submit()));
   expect(sent()).toEqual([]);
 
   enter(/Serial number/i, 'S-sda');
   submit();
-  await waitFor(() => expect(sent()[0]?.installation?.disks).toEqual([{ id: 'S-sda', confirmation: 'S-sda' }]));
+  await waitFor(() => expect(sent().map(({ installation }) => installation?.disks)).toEqual([[{ id: 'S-sda', confirmation: 'S-sda' }]]));
 });
 
 it('adds a PC that is already installed without an installation', async () => {
@@ -77,7 +77,7 @@ it('adds a PC that is already installed without an installation', async () => {
 it('connects the app to the new host with the fingerprint that the words have authenticated, even if the dialog is closed', async () => {
   const call = app.platform.call.bind(app.platform);
   const member = { host: 'admin@192.168.1.77', name: 'pc-3f9a', source: 'pool' };
-  vi.spyOn(app.platform, 'call').mockImplementation((name, args) => (name === 'host_suggest' ? Promise.resolve([member]) : call(name, args)));
+  vi.spyOn(app.platform, 'call').mockImplementation(async (name, args) => (name === 'host_suggest' ? ([member] as never) : call(name, args)));
 
   await pair(SAMPLE_PC);
   await screen.findByLabelText('Install on');

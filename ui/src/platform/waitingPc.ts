@@ -39,8 +39,12 @@ export function createWaitingPcClient(words: string): WaitingPcClient {
     details: async () => (await (await send('details', 'GET')).json()) as WaitingHostDetails,
     // A NIC that fails under the load breaks the connection, which is for the report to say.
     check: async () => (await send('check', 'POST')).body?.pipeTo(new WritableStream()).catch(() => undefined),
-    install: async (installation) => void (await send('install', 'POST', { installation, now: new Date().toISOString() })),
+    install: async (installation) => {
+      await send('install', 'POST', { installation, now: new Date().toISOString() });
+    },
     startPool: async () => (await (await send('start-pool', 'POST')).json()) as ConsoleInvitation,
-    finish: async () => void (await send('finish', 'POST')),
+    finish: async () => {
+      await send('finish', 'POST');
+    },
   };
 }

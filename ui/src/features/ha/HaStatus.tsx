@@ -55,7 +55,9 @@ export function HaNotices({ pool }: { pool: Pool }) {
       {withoutQuorum.length > 0 && missingVoters.length === 0 && (
         <Notice tone="warn">{i18n.t('ha.cut_off', { hosts: formatHosts(withoutQuorum, i18n) })}</Notice>
       )}
-      {error !== undefined && withoutQuorum.length === 0 && <Notice tone="warn">{error}</Notice>}
+      {/* A cluster store that has not started yet is no fault. */}
+      {error !== undefined && state === 'preparing' && <p className={styles.lead}>{i18n.t('ha.preparing.reason', { reason: error })}</p>}
+      {error !== undefined && state !== 'preparing' && withoutQuorum.length === 0 && <Notice tone="warn">{error}</Notice>}
     </>
   );
 }
@@ -101,7 +103,7 @@ function QuorumTile({ ha }: { ha: HaSummary | undefined }) {
   return (
     <Tile label={i18n.t('ha.tile.quorum')} detail={ha.witness ? i18n.t('witness.with_hosts', { hosts }) : hosts}>
       <Status tone={ha.state === 'ready' && !ha.toleratesFailure ? 'warn' : STATE_TONES[ha.state]}>
-        {i18n.t('ha.tile.quorum.voters', { connected, count: ha.voterCount })}
+        {ha.state === 'preparing' ? i18n.t('ha.state.preparing') : i18n.t('ha.tile.quorum.voters', { connected, count: ha.voterCount })}
       </Status>
     </Tile>
   );

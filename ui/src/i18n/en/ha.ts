@@ -2,6 +2,7 @@
 export const ha = {
   'ha.state.ready': 'Enabled',
   'ha.state.preparing': 'Setting up',
+  'ha.preparing.reason': 'Not ready yet: {{reason}}',
   'ha.state.cut_off': 'No quorum',
   'ha.state.unknown': 'Unknown',
   'ha.state.disabled': 'Disabled',

@@ -5,6 +5,7 @@ import type { ha as english } from '../en/ha';
 export const ha: InWords<typeof english> = {
   'ha.state.ready': '已启用',
   'ha.state.preparing': '正在配置',
+  'ha.preparing.reason': '尚未就绪：{{reason}}',
   'ha.state.cut_off': '已失去仲裁',
   'ha.state.unknown': '未知',
   'ha.state.disabled': '未启用',
