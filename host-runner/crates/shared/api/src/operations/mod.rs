@@ -232,8 +232,8 @@ mod tests {
 
     #[test]
     fn every_mutating_operation_is_audited_unless_exempt() {
-        // Dry runs, upload chunks (the request that starts the upload is audited), the end of reading a backup, and
-        // the desktop app's automatic updates.
+        // Dry runs and inspections, upload chunks (the request that starts the upload is audited), the end of reading
+        // a backup, and the desktop app's automatic updates.
         let exempt = [
             &PLAN_STACK,
             &PREVIEW_ROLLING_UPDATE,
@@ -241,6 +241,8 @@ mod tests {
             &PREVIEW_PROTECTION,
             &PREVIEW_CERTIFICATE,
             &GET_LAB_CAPACITY,
+            &INSPECT_WAITING_HOST,
+            &CHECK_WAITING_HOST,
             &UPLOAD_IMAGE_CHUNK,
             &UPLOAD_IMPORT_CHUNK,
             &DELETE_UPLOAD,
